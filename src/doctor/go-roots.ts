@@ -40,7 +40,7 @@ export async function readGoRootCertificates(env: NodeJS.ProcessEnv): Promise<Go
     problem = `SSL_CERT_FILE names ${given}, which contains no certificate`
   for (const directory of env.SSL_CERT_DIR ? env.SSL_CERT_DIR.split(':') : DIRECTORIES)
     texts.push(...(await readDirectory(directory)))
-  const all = texts.flatMap((text) => parseCertificates(text))
+  const all = texts.flatMap(parseCertificates)
   return { certificates: [...new Map(all.map((each) => [each.fingerprint256, each])).values()], problem }
 }
 

@@ -82,18 +82,15 @@ export async function readCaFile(file: string, decode: (bytes: Buffer) => string
   const bytes = await readFile(file).catch((error: unknown) => {
     throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${getErrnoCode(error)})`, {}, error)
   })
-  const certificates = parseCertificates(bytes, decode)
+  const text = decode(bytes)
+  const certificates = parseCertificates(text.includes('-----BEGIN') ? text : bytes)
   const current = certificates.filter((each) => !hasExpired(each))
   if (certificates.length > 0) return current.length > 0 ? current : certificates
   throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
 }
 
 /** All valid certificates in PEM format. Bytes may also be one certificate in DER format. */
-export function parseCertificates(
-  content: Buffer | string,
-  decode: (bytes: Buffer) => string = String,
-): X509Certificate[] {
-  const text = typeof content === 'string' ? content : decode(content)
-  const encoded = text.match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
+export function parseCertificates(content: Buffer | string): X509Certificate[] {
+  const encoded = content.toString().match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
   return encoded.flatMap((each) => tryOrUndefined(() => new X509Certificate(each)) ?? [])
 }

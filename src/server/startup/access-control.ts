@@ -12,6 +12,7 @@ import { LinkSigner, loadOrCreateLinkKey } from '../access/signed-links.ts'
 import { SessionCookieSigner } from '../http/requests/sessions.ts'
 import { TrustedProxies } from '../http/requests/trusted-proxies.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
+import type { RequestContext } from '../mirror/request-context.ts'
 import type { OriginVersionList } from '../mirror/version-list-cache.ts'
 import type { CallerAccessView } from '../mirror/view.ts'
 import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
@@ -55,7 +56,8 @@ export class AccessControl {
   #proxies = new TrustedProxies([])
   #login: LoginServiceAdvertiser | undefined
   #callers: Callers | undefined
-  #hasMinimumAge = false
+  /** In any policy and for any item, in milliseconds. */
+  #longestMinimumAge = 0
   #sessionLifetimeMs = 0
   #generation = 0
   #issuers: OidcVerifierAndLoginFactory | undefined
@@ -101,6 +103,10 @@ export class AccessControl {
     return this.#login
   }
 
+  get #hasMinimumAge(): boolean {
+    return this.#longestMinimumAge > 0
+  }
+
   get views(): Views {
     return this.#views
   }
@@ -120,8 +126,8 @@ export class AccessControl {
     const callers = auth
       ? await this.#openAuth(auth, config, viewOf)
       : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
-    const hasMinimumAge = [policy, ...Object.values(policies)].some(
-      (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
+    const minimumAges = [policy, ...Object.values(policies)].flatMap((each) =>
+      each === undefined ? [] : [each.minimumAge, ...each.minimumAgeFor.map(({ age }) => age)],
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
     const login = auth?.login && (await this.#loadIssuers()).createLoginServiceAdvertiser(auth)
@@ -131,7 +137,7 @@ export class AccessControl {
       this.#sessionLifetimeMs = config.sessionLifetime
       this.#views = views
       this.#proxies = proxies
-      this.#hasMinimumAge = hasMinimumAge
+      this.#longestMinimumAge = Math.max(0, ...minimumAges)
     }
   }
 
@@ -155,6 +161,15 @@ export class AccessControl {
   async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
     if (!this.#hasMinimumAge) return await this.#provenance.findPublished(id)
     return (await this.#provenance.find(id, [id.version]))[0]?.releasedAt || undefined
+  }
+
+  /**
+   * Fetches a version's date if any policy has a minimum age, so that its callers do not need the origin for it later.
+   * @throws the same errors as `VersionDateAndSignerLookup.get`
+   */
+  async fetchReleaseDate(id: ItemVersion, context: RequestContext): Promise<void> {
+    const required = { age: this.#longestMinimumAge, firstSeen: false, signers: false }
+    if (this.#hasMinimumAge) await this.#provenance.get(id, required, context)
   }
 
   /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */

@@ -1,5 +1,6 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { afterEach, beforeEach, expect, test } from 'vitest'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import type { FaultBehavior } from '../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
@@ -122,6 +123,29 @@ test.each([404, 405, 501])(
       policy,
       origins: { [TERRAFORM]: { url: origin.url(), caFile: './origin-ca.pem' } },
     })
+    expect(await install(mirror)).toEqual(SERVED)
+  },
+)
+
+test('a warm says that clients cannot install a version whose date is blocked', async () => {
+  blockDates({ status: 403 })
+  await using mirror = await start({ policy })
+  const { stdout, stderr } = await runAdminCommand(mirror, 'warm', `${TERRAFORM}/acme/net/aws@1.0.0`)
+  expect(stdout + stderr).toMatch(/cannot be installed under a minimum age yet.*403/)
+  expect(await install(mirror)).toEqual(OUTAGE)
+})
+
+test.each([{ policy }, { auth: { anonymous: 'slow' }, policies: { slow: { ...policy, providers: {}, modules: {} } } }])(
+  'an old version that a warm has pinned installs while its origin is down: %j',
+  async (config) => {
+    const details = jsonReply(200, { version: '1.0.0', published_at: new Date(Date.now() - 30 * DAY) })
+    for (const base of ['providers/acme/widget', 'modules/acme/net/aws'])
+      origin.page(TERRAFORM, `/v1/${base}/1.0.0`, details)
+    await using mirror = await start(config)
+    const items = [`${TERRAFORM}/acme/widget@1.0.0`, `${TERRAFORM}/acme/net/aws@1.0.0`]
+    const warmed = await runAdminCommand(mirror, 'warm', ...items, '--platform=linux_amd64', '--pin=infra')
+    expect(warmed).toMatchObject({ code: 0 })
+    origin.fault({ when: () => true }, { status: 503 })
     expect(await install(mirror)).toEqual(SERVED)
   },
 )

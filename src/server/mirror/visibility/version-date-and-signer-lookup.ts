@@ -1,75 +1,29 @@
-import { LRUCache } from 'lru-cache'
-import { createDeadline, settledWithin } from '../../../base/concurrency/deadline.ts'
-import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
-import { isMirrorError, isNotFoundAtOriginError, type MirrorError } from '../../../base/errors.ts'
-import type { JsonObject } from '../../../base/json.ts'
-import { maxEntries } from '../../../base/max-entries.ts'
-import { isFresh } from '../../../base/runtime/age.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import {
   dispatchByItemKind,
   formatItemAddress,
-  type HandlersByItemKind,
   type ItemAddress,
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
-import { findMirroredProgramByHost } from '../../../terraform/protocol/programs.ts'
-import { BACKFILLED_AT, readPublishedAt } from '../../../terraform/protocol/version-list.ts'
+import { BACKFILLED_AT } from '../../../terraform/protocol/version-list.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { VersionDateAndSigners } from '../../policy/policy.ts'
-import type { UpstreamRequestContext } from '../../upstream/provider-upstream.ts'
 import { awaitOriginOrTimeout, toAwaitedItem } from '../origin-wait.ts'
 import type { ProviderReleaseRecord } from '../providers/release-record.ts'
 import type { RequestContext } from '../request-context.ts'
-import type { AllowedUpstreamSources } from '../upstreams.ts'
-import type { CachedVersionListState, OriginVersionList } from '../version-list-cache.ts'
+import type { OriginVersionList } from '../version-list-cache.ts'
 import { formatAddressAndVersion } from './not-found-errors.ts'
-import {
-  datesEveryVersion,
-  explainBlockedDate,
-  isDatedRegistry,
-  mayLackDetails,
-  unrelatedDetailsError,
-} from './public-registry-dates.ts'
-import type { VersionDateStore } from './version-date-store.ts'
+import { datesEveryVersion, isDatedRegistry } from './public-registry-dates.ts'
+import { ReleaseDateFetcher, type ReleaseDateParts } from './release-date-fetcher.ts'
 
 /** How long a request for something cached waits for its date. */
 const GRACE_MS = 1_500
-const FETCH_TIMEOUT_MS = 30_000
 /** How long a request for an uncached version waits for its date, if there is a fallback date. */
 const MAX_WAIT_MS = 3_000
-/** The pause after a registry failed to give a date. */
-const BACK_OFF_MS = 10_000
-/** How long a request for a date that may have been blocked counts as "no date". */
-const BLOCKED_MS = 60_000
 /** The `releasedAt` of a version that has no date. */
 const UNKNOWN_DATE = 0
 /** The `releasedAt` of a version that is only known to be old. Unlike `UNKNOWN_DATE`, it counts as a date. */
 const EARLIEST_DATE = 1
-
-/** What the origin and the cache know about the versions of one address. Policies do not apply here. */
-export interface VersionMetadataSource {
-  peekList(): Promise<CachedVersionListState<OriginVersionList>>
-  /** See `VersionListCache.getVersion`. */
-  getListed(version: Version, context: RequestContext): Promise<{ readonly spelling: string }>
-  /** True if the files of this version can no longer change, because a copy was cached. */
-  isCached(version: Version): Promise<boolean>
-  /** The registry's description of a version; undefined if the origin is sealed. */
-  fetchDetails(spelling: string, request: UpstreamRequestContext): Promise<JsonObject> | undefined
-  /** Only for unsigned kinds: when the first copy of a version was cached, as an ISO date. */
-  findFirstCachedAt?(version: Version): Promise<string | undefined>
-  /** Only for signed kinds: the recorded releases among these versions. */
-  findReleases?(versions: readonly Version[]): Promise<Map<Version, ProviderReleaseRecord | undefined>>
-  /** Only for signed kinds. See `ProviderReleaseCache.get`. */
-  getRelease?(version: Version, context: RequestContext): Promise<ProviderReleaseRecord>
-}
-
-export interface VersionDateAndSignerLookupParts {
-  readonly history: VersionDateStore
-  readonly kinds: HandlersByItemKind<VersionMetadataSource>
-  readonly sources: AllowedUpstreamSources
-  readonly shutdown: AbortSignal
-  readonly now: () => number
-}
 
 /** Which facts the policies look at. */
 export interface VersionFactsNeededByPolicy {
@@ -83,16 +37,14 @@ export interface VersionFactsNeededByPolicy {
 
 /** Finds out when versions were released and who signed them. */
 export class VersionDateAndSignerLookup {
-  readonly #parts: VersionDateAndSignerLookupParts
-  readonly #flights = new SingleFlight<MirrorError | undefined>()
-  /** A request that may have been blocked has no error. */
-  readonly #failures = new LRUCache<string, { at: number; error?: MirrorError }>(maxEntries(5_000))
-  #blockedAt = 0
+  readonly #parts: ReleaseDateParts
+  readonly #dateFetcher: ReleaseDateFetcher
   /** The dates in each list. Jobs look up thousands of versions in the same list. */
   readonly #listedDates = new WeakMap<OriginVersionList['versions'], Map<Version, number | undefined>>()
 
-  constructor(parts: VersionDateAndSignerLookupParts) {
+  constructor(parts: ReleaseDateParts) {
     this.#parts = parts
+    this.#dateFetcher = new ReleaseDateFetcher(parts)
   }
 
   /**
@@ -170,13 +122,13 @@ export class VersionDateAndSignerLookup {
   whileUnchanged(): () => boolean {
     const { history, now } = this.#parts
     const { revision } = history
-    const endsAt = isFresh(now() - this.#blockedAt, BLOCKED_MS) ? now() + 1_000 : Infinity
+    const endsAt = this.#dateFetcher.mayRetrySoon ? now() + 1_000 : Infinity
     return () => history.revision === revision && now() < endsAt
   }
 
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
-    return this.#flights.idle()
+    return this.#dateFetcher.idle()
   }
 
   /**
@@ -198,50 +150,12 @@ export class VersionDateAndSignerLookup {
 
   /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
   async #startDateFetch(item: ItemVersion, context: RequestContext, isCached: boolean) {
-    const { kinds, sources, now } = this.#parts
+    const { kinds, sources } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
     if (!isCached) await dispatchByItemKind(kinds, item).getListed(item.version, context)
     const known = (await this.#findDates(item)).publishedAt(item.version)
     const isDateExpected = known === null && !isCached && datesEveryVersion(item.address.hostname, sources)
-    if (known !== undefined && !isDateExpected) return undefined
-    const name = formatAddressAndVersion(item)
-    return this.#flights.run(name, async () => {
-      const failure = this.#failures.get(name)
-      if (failure && isFresh(now() - failure.at, failure.error ? BACK_OFF_MS : BLOCKED_MS)) return failure.error
-      try {
-        if (await this.#fetchDate(item, context)) return undefined
-        this.#blockedAt = now()
-        this.#failures.set(name, { at: now() })
-        return undefined
-      } catch (error) {
-        if (!isMirrorError(error)) throw error
-        this.#failures.set(name, { at: now(), error })
-        return error
-      }
-    })
-  }
-
-  /** Stores the date, or that there is none. False if "no date" is not final. */
-  async #fetchDate(item: ItemVersion, { hops }: RequestContext): Promise<boolean> {
-    const { history, kinds, sources, shutdown } = this.#parts
-    const { hostname } = item.address
-    const source = dispatchByItemKind(kinds, item)
-    const deadline = createDeadline(FETCH_TIMEOUT_MS)
-    const { spelling } = await source.getListed(item.version, { deadline, hops })
-    const request = { signal: AbortSignal.any([deadline.signal, shutdown]), hops }
-    const details = await source.fetchDetails(spelling, request)?.catch((error: unknown): JsonObject | undefined => {
-      if (isNotFoundAtOriginError(error)) return { version: spelling }
-      if (mayLackDetails(error, hostname, sources)) return undefined
-      throw explainBlockedDate(error)
-    })
-    const at = readPublishedAt(details ?? {}) ?? null
-    const isAboutVersion = details?.version === spelling || details?.version === item.version
-    if (at === null && !isAboutVersion && !findMirroredProgramByHost(hostname)) {
-      if (details !== undefined && isDatedRegistry(hostname, sources)) throw unrelatedDetailsError(item)
-      return false
-    }
-    await history.setPublished(formatItemAddress(item), item.version, at)
-    return at !== null || !datesEveryVersion(hostname, sources)
+    return known === undefined || isDateExpected ? this.#dateFetcher.start(item, context) : undefined
   }
 
   /**
@@ -261,8 +175,7 @@ export class VersionDateAndSignerLookup {
     const recordedAt = release?.firstSeenAt ?? (await source.findFirstCachedAt?.(item.version))
     const listedAt = dates.seen[item.version] ?? now()
     if (recordedAt !== undefined) return { ...facts, firstSeenAt: Math.min(listedAt, Date.parse(recordedAt)) }
-    const failure = this.#failures.peek(formatAddressAndVersion(item))
-    const lacksDate = dates.publishedAt(item.version) === null || (failure && !failure.error)
+    const lacksDate = dates.publishedAt(item.version) === null || this.#dateFetcher.foundNoDate(item)
     // A release that is not recorded may have a dated signature.
     return lacksDate && source.getRelease === undefined ? { ...facts, firstSeenAt: listedAt } : facts
   }

@@ -1,10 +1,11 @@
 import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
 import type { PolicyHiddenItem } from '../../../admin-api/policy.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
-import { MirrorError } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import {
   dispatchByItemKind,
   type ItemAddress,
+  type ItemVersion,
   parseFullItemAddress,
   parseItemVersionOrThrow,
 } from '../../../terraform/protocol/item-address.ts'
@@ -22,6 +23,7 @@ export interface PolicyExplainerParts {
   /** The current view of each named policy, and under `undefined` that of the global policy. */
   readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
   readonly kinds: OperationsByItemKind
+  readonly fetchReleaseDate: (item: ItemVersion, context: RequestContext) => Promise<void>
   /** The names of what clients requested, each with the last time in milliseconds since 1970. */
   readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
   readonly now: () => number
@@ -124,16 +126,28 @@ export class PolicyExplainer {
   }
 
   /**
-   * Returns why the global policy hides an item, or undefined if it does not.
+   * Returns why the global policy hides an item, or why a minimum age cannot admit it. Undefined if neither applies.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async findHiddenReason(name: string, { queriesOrigin }: { queriesOrigin: boolean }): Promise<string | undefined> {
+    const context = queriesOrigin ? createInternalRequestContext() : undefined
+    const dateProblem = context && (await this.#findDateProblem(name, context))
     const filter = this.#filterOf(undefined)
-    const [violation] =
-      filter === undefined
-        ? []
-        : await findViolations(filter, name, queriesOrigin ? createInternalRequestContext() : undefined)
-    return violation && `it ${describeViolationEffect(violation)}`
+    const [violation] = filter === undefined ? [] : await findViolations(filter, name, context)
+    return violation ? `it ${describeViolationEffect(violation)}` : dateProblem
+  }
+
+  async #findDateProblem(name: string, context: RequestContext): Promise<string | undefined> {
+    const [address = '', version] = name.split(' ')
+    if (hasGitSourcePrefix(address) || version === undefined) return undefined
+    const item = parseFullItemAddress(address)
+    try {
+      await this.#parts.fetchReleaseDate({ ...item, version: parseItemVersionOrThrow(item.kind, version) }, context)
+      return undefined
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      return `it cannot be installed under a minimum age yet: ${error.message}`
+    }
   }
 
   /**
