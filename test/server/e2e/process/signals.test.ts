@@ -92,7 +92,8 @@ while (url() === undefined) await new Promise((resolve) => setTimeout(resolve, 5
   await writeFile(early, script)
   const { started } = await startUntilConfigIsRead(process.execPath, ['serve'], ['--import', early])
   await expect.poll(() => started.output).toContain('Debugger listening')
-  expect(countListeningSockets(started.pid)).toBe(0)
+  // For one signal, Node.js may open the debugger again after it was closed.
+  await expect.poll(() => countListeningSockets(started.pid)).toBe(0)
 })
 
 test('a debugger that the operator asked for stays open', async () => {
