@@ -56,8 +56,7 @@ export class AccessControl {
   #proxies = new TrustedProxies([])
   #login: LoginServiceAdvertiser | undefined
   #callers: Callers | undefined
-  /** In any policy and for any item, in milliseconds. */
-  #longestMinimumAge = 0
+  #hasMinimumAge = false
   #sessionLifetimeMs = 0
   #generation = 0
   #issuers: OidcVerifierAndLoginFactory | undefined
@@ -103,10 +102,6 @@ export class AccessControl {
     return this.#login
   }
 
-  get #hasMinimumAge(): boolean {
-    return this.#longestMinimumAge > 0
-  }
-
   get views(): Views {
     return this.#views
   }
@@ -126,8 +121,8 @@ export class AccessControl {
     const callers = auth
       ? await this.#openAuth(auth, config, viewOf)
       : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
-    const minimumAges = [policy, ...Object.values(policies)].flatMap((each) =>
-      each === undefined ? [] : [each.minimumAge, ...each.minimumAgeFor.map(({ age }) => age)],
+    const hasMinimumAge = [policy, ...Object.values(policies)].some(
+      (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
     const login = auth?.login && (await this.#loadIssuers()).createLoginServiceAdvertiser(auth)
@@ -137,7 +132,7 @@ export class AccessControl {
       this.#sessionLifetimeMs = config.sessionLifetime
       this.#views = views
       this.#proxies = proxies
-      this.#longestMinimumAge = Math.max(0, ...minimumAges)
+      this.#hasMinimumAge = hasMinimumAge
     }
   }
 
@@ -164,12 +159,13 @@ export class AccessControl {
   }
 
   /**
-   * Fetches a version's date if any policy has a minimum age, so that its callers do not need the origin for it later.
+   * Fetches a version's date if any policy needs it, so that its callers do not need the origin for it later.
    * @throws the same errors as `VersionDateAndSignerLookup.get`
    */
   async fetchReleaseDate(id: ItemVersion, context: RequestContext): Promise<void> {
-    const required = { age: this.#longestMinimumAge, firstSeen: false, signers: false }
-    if (this.#hasMinimumAge) await this.#provenance.get(id, required, context)
+    if (!this.#hasMinimumAge) return
+    const age = Math.max(...Array.from(this.#views.values(), ({ filter }) => filter?.getMinimumAge(id) ?? 0))
+    if (age > 0) await this.#provenance.get(id, { age, firstSeen: false, signers: false }, context)
   }
 
   /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */

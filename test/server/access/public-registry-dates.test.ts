@@ -135,6 +135,26 @@ test('a warm says that clients cannot install a version whose date is blocked', 
   expect(await install(mirror)).toEqual(OUTAGE)
 })
 
+test.each([
+  { policy: { ...policy, minimumAgeFor: { '*/acme/net/aws': '0s' } } },
+  { policy: { ...policy, minimumAgeFor: { '*/acme/net/aws 1.0.0': '0s' } } },
+  { policy: { ...policy, enforce: false } },
+  {
+    auth: { anonymous: 'all' },
+    policies: {
+      all: { providers: {}, modules: {} },
+      slow: { ...policy, providers: {}, modules: { include: ['*/other/*/*'] } },
+    },
+  },
+])('a warm does not report a blocked date that no client needs: %j', async (config) => {
+  blockDates({ status: 403 })
+  await using mirror = await start(config)
+  const { code, stdout, stderr } = await runAdminCommand(mirror, 'warm', `${TERRAFORM}/acme/net/aws@1.0.0`)
+  expect(code).toBe(0)
+  expect(stdout + stderr).not.toContain('cannot be installed')
+  expect((await mirror.request(`/v1/modules/${TERRAFORM}/acme/net/aws/1.0.0/download`)).status).toBe(204)
+})
+
 test.each([{ policy }, { auth: { anonymous: 'slow' }, policies: { slow: { ...policy, providers: {}, modules: {} } } }])(
   'an old version that a warm has pinned installs while its origin is down: %j',
   async (config) => {

@@ -179,6 +179,12 @@ export class PolicyFilter implements CallerPolicyFilter {
       await settledWithin(this.#parts.provenance.get(item, required, context), context.deadline.remainingMs())
   }
 
+  /** The age that a version must have, in milliseconds. 0 if none is enforced, or the address is hidden anyway. */
+  getMinimumAge(item: ItemVersion): number {
+    if (!this.allowsAddress(item)) return 0
+    return getRequiredFacts(this.#selectRules(item).filter(isPolicyEnforced), item.version)?.age ?? 0
+  }
+
   /** The violations of a provider or module as a whole. Reports nothing. */
   evaluateAddress(item: ItemAddress): PolicyViolation[] {
     return this.#policies.flatMap((policy) => findAddressPolicyViolations(policy, item))
