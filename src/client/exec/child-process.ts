@@ -1,11 +1,11 @@
-import { type ChildProcess, type ChildProcessByStdio, spawn } from 'node:child_process'
+import type { ChildProcess } from 'node:child_process'
 import { once } from 'node:events'
 import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { delimiter, resolve } from 'node:path'
 import { createInterface } from 'node:readline'
-import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
 import { listInheritedStdio, spawnPreservingEnv } from '../../base/runtime/inheritance.ts'
+import { SignalProbe } from './signal-probe.ts'
 import { resolveWindowsCommand } from './windows-command.ts'
 
 /** The signals that callers send and that end a process by default. */
@@ -16,8 +16,6 @@ const SIGNALS: readonly NodeJS.Signals[] =
 
 /** How a command ended: with an exit code, or by a signal. */
 export type CommandExitStatus = number | NodeJS.Signals
-
-type SignalProbe = ChildProcessByStdio<Writable, Readable, null>
 
 /**
  * Runs commands with the descriptors of this process. While it is open, only SIGKILL ends this process, which also
@@ -58,14 +56,15 @@ export class ExecChildProcessRunner implements Disposable {
     const child = spawnPreservingEnv(file, rest, { ...quoting, env, stdio })
     if (onLine && child.stdout) createInterface(child.stdout).on('line', onLine)
     this.#child = child
-    this.#signalProbe = startSignalProbe(child)
+    using probe = process.platform === 'win32' || child.pid === undefined ? undefined : new SignalProbe(child.pid)
+    this.#signalProbe = probe
     try {
       const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals]
       return code ?? signal
     } finally {
       child.stdout?.destroy()
       this.#child = undefined
-      this.#signalProbe?.kill('SIGKILL')
+      this.#signalProbe = undefined
     }
   }
 
@@ -78,7 +77,7 @@ export class ExecChildProcessRunner implements Disposable {
     // On Windows, the console sends Ctrl-C to all its processes, and there are no other signals.
     if (process.platform === 'win32') return
     this.#handled = this.#handled.then(async () => {
-      if (await this.#hasReachedGroup()) this.#signalOwnGroup(signal)
+      if (await this.#signalProbe?.hasReachedGroup(signal)) this.#signalOwnGroup(signal)
       else this.#child?.kill(signal)
     })
   }
@@ -91,37 +90,6 @@ export class ExecChildProcessRunner implements Disposable {
       // There is no such group, so the command got the signal with ours.
     }
   }
-
-  /**
-   * A terminal and many CI runners signal the whole process group, and Node.js does not report a signal's sender. So a
-   * `cat` waits in the group as a probe. If it still echoes, the signal was for this process alone.
-   */
-  async #hasReachedGroup(): Promise<boolean> {
-    const probe = this.#signalProbe
-    if (probe?.pid === undefined) return false
-    if (probe.exitCode === null && probe.signalCode === null) {
-      const hasEchoed = await new Promise<boolean>((settle) => {
-        const onExit = (): void => settle(false)
-        probe.once('exit', onExit).stdout.once('data', () => {
-          probe.off('exit', onExit)
-          settle(true)
-        })
-        probe.stdin.write('\n')
-      })
-      if (hasEchoed) return false
-    }
-    if (probe === this.#signalProbe) this.#signalProbe = this.#child && startSignalProbe(this.#child)
-    return true
-  }
-}
-
-/** The probe's input ends only if this process is killed. It then kills the command, as the sender intended. */
-function startSignalProbe({ pid }: ChildProcess): SignalProbe | undefined {
-  if (process.platform === 'win32' || pid === undefined) return undefined
-  const script = `command -p cat && kill -KILL ${pid}`
-  const probe = spawn('/bin/sh', ['-c', script], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] })
-  for (const emitter of [probe, probe.stdin]) emitter.on('error', () => undefined)
-  return probe
 }
 
 /**

@@ -202,42 +202,66 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
   })
 
   describe('signals', () => {
+    const PRINTED = ['SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
+
+    /** Starts a command that prints its signals, and resolves when exec is passing them on. */
     async function start(wrapper: readonly string[] = []) {
-      const script = `for (const name of ['SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']) process.on(name, () => console.log(name))
-        process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1000); console.log(process.pid)`
+      const script = `for (const name of ${JSON.stringify(PRINTED)}) process.on(name, () => console.log(name))
+        process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1000); console.log('started')`
       const command = [...PROGRAM, 'exec', '--', ...wrapper, process.execPath, '--eval', script]
       const child = laptop.start(command, { detached: true })
+      const pid = child.pid ?? Number.NaN
       const lines = createInterface(child.stdout as Readable)[Symbol.asyncIterator]()
       const closed = once(child, 'close')
-      return { pid: child.pid ?? Number.NaN, commandPid: Number((await lines.next()).value), lines, closed }
-    }
-
-    test.each([
-      { target: 'process', wrapper: [] },
-      { target: 'process group', wrapper: [] },
-      { target: 'process group', wrapper: ['setsid'] },
-    ])(
-      'each signal to the $target reaches the command exactly once, with the wrapper $wrapper',
-      async ({ target, wrapper }) => {
-        const { pid, lines, closed } = await start(wrapper)
-        process.kill(target === 'process' ? pid : -pid, 'SIGINT')
-        expect((await lines.next()).value).toBe('SIGINT')
-        for (const signal of target === 'process' ? ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM'] : []) {
-          process.kill(pid, signal)
-          expect((await lines.next()).value).toBe(signal)
-        }
-        // Signals are handled in order, so a repetition would come before this one.
+      const readLine = async () => (await lines.next()).value
+      const expectDelivery = async (target: number, signal: string) => {
+        process.kill(target, signal)
+        expect(await readLine()).toBe(signal)
+      }
+      const expectNoRepetition = async () => {
         process.kill(pid, 'SIGTERM')
         expect(await Array.fromAsync(lines)).toEqual([])
         expect(await closed).toEqual([7, null])
+      }
+      expect(await readLine()).toBe('started')
+      await expectDelivery(pid, 'SIGUSR2')
+      return { pid, closed, readLine, expectDelivery, expectNoRepetition }
+    }
+
+    test('each signal to the process reaches the command exactly once', async () => {
+      const { pid, expectDelivery, expectNoRepetition } = await start()
+      for (const signal of PRINTED) await expectDelivery(pid, signal)
+      await expectNoRepetition()
+    })
+
+    test.each([{ wrapper: [] }, { wrapper: ['setsid'] }])(
+      'a signal to the process group reaches the command exactly once, with the wrapper $wrapper',
+      async ({ wrapper }) => {
+        const { pid, expectDelivery, expectNoRepetition } = await start(wrapper)
+        await expectDelivery(-pid, 'SIGINT')
+        await expectNoRepetition()
       },
     )
 
+    test('a signal to the group and another to the process each reach the command once, in any order', async () => {
+      const { pid, readLine, expectDelivery, expectNoRepetition } = await start()
+      for (const toGroup of PRINTED) {
+        for (const toProcess of PRINTED.filter((signal) => signal !== toGroup)) {
+          // A stopped process gets its signals together, and not in the order in which they were sent.
+          process.kill(pid, 'SIGSTOP')
+          process.kill(-pid, toGroup)
+          process.kill(pid, toProcess)
+          process.kill(pid, 'SIGCONT')
+          expect([await readLine(), await readLine()].sort()).toEqual([toGroup, toProcess].sort())
+          // This shows that exec is ready for the next signal to the group.
+          await expectDelivery(pid, toProcess)
+        }
+      }
+      await expectNoRepetition()
+    })
+
     test('killing exec kills the command', async () => {
-      const { pid, lines, closed } = await start()
-      // The output shows that exec is handling signals.
-      process.kill(pid, 'SIGUSR2')
-      await lines.next()
+      const { pid, closed } = await start()
       process.kill(pid, 'SIGKILL')
       expect(await closed).toEqual([null, 'SIGKILL'])
     })
