@@ -33,4 +33,34 @@ export const BREAKING_CHANGES: readonly BreakingChange[] = [
     difference: /--door host: exit code 0 → 2$/,
     reason: 'The option has one name, --protocol.',
   },
+  {
+    script: 'credentials',
+    difference: /Bearer tmr_revoked': exit code 0 → 22$/,
+    reason: 'A client learns that its token was revoked, instead of continuing as an anonymous one.',
+  },
+  {
+    script: 'credentials',
+    difference: /\/acme\/private\/aws: exit code 0 → 1$|^origin: POST git acme\/private: requested → none$/,
+    reason: 'A registry on the Internet cannot make the mirror fetch private repositories.',
+  },
+  {
+    script: 'http-api',
+    difference: /^api warm -d \.terraform\.lock\.hcl .* no longer prints "code":"CONFIGURATION_FILE_INVALID"$/,
+    reason: 'The error code blames the request, not a lock file that the mirror never got.',
+  },
+  {
+    script: 'http-api',
+    difference: /\.sig .* no longer prints "code":"INVALID_ADDRESS"$/,
+    reason: 'The error code says that the signature is missing.',
+  },
+  {
+    script: 'maintenance',
+    difference: /: admin jobs list \| awk .* no longer prints SUBJECT$/,
+    reason: 'Each column of the table has a title.',
+  },
+  {
+    script: 'install',
+    difference: /> mise\.toml; terramirror install --dir bin: exit code 0 → 1$/,
+    reason: 'A file of mise is read as mise reads it, so both choose the same version.',
+  },
 ]

@@ -14,7 +14,13 @@ import { publishNetModule } from '../server/fleet/fleet-fixture.ts'
 import { IN_HOUSE_HOST, writeFileTree } from '../server/in-house/in-house-fixture.ts'
 import type { ScriptRunResult } from './differences.ts'
 import { listScriptSteps, type UpgradeTestScript } from './script.ts'
-import { APP_MODULE_ADDRESS, REGISTRY_MODULE_HCL, REQUIRED_PROVIDER_HCL } from './scripts/checkouts.ts'
+import {
+  APP_MODULE_ADDRESS,
+  GIT_HOST_TOKEN,
+  PRIVATE_MODULE_ADDRESS,
+  REGISTRY_MODULE_HCL,
+  REQUIRED_PROVIDER_HCL,
+} from './scripts/checkouts.ts'
 
 /** The programs that scripts may use, besides git and the base tools. */
 export const SCRIPT_EXTERNAL_TOOLS = ['terraform', 'tofu', 'terragrunt', 'curl']
@@ -66,9 +72,11 @@ export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds:
   for (const version of ['1.0.0', '1.1.0']) await stage.origin.publish({ provider: 'acme/widget', version })
   if (script.steps.includes('addIfMissing'))
     await stage.origin.publish({ provider: 'acme/unsigned', version: '1.0.0', key: null })
+  if (script.steps.includes('acme/lacking')) await publishWithoutSignatureFile(stage)
   publishNetModule(stage.origin, '1.0.0')
   await stage.publish('net')
   if (script.steps.includes(APP_MODULE_ADDRESS)) await publishAppModule(stage)
+  if (script.steps.includes(PRIVATE_MODULE_ADDRESS)) await publishPrivateModule(stage)
   await site.publish('terraform', '1.9.8')
   const setup = { stage, site, builds }
   const { previous, next } = builds
@@ -81,10 +89,26 @@ export async function runScriptWithBothBuilds(script: UpgradeTestScript, builds:
   return { before, after }
 }
 
+async function publishWithoutSignatureFile({ origin }: GitTestbed): Promise<void> {
+  await origin.publish({
+    provider: 'acme/lacking',
+    version: '1.0.0',
+    key: null,
+    document: (metadata) => ({ ...metadata, shasums_signature_url: '/nowhere.sig' }),
+  })
+}
+
 async function publishAppModule(stage: GitTestbed): Promise<void> {
   await stage.publish('app', { 'main.tf': REQUIRED_PROVIDER_HCL + REGISTRY_MODULE_HCL })
   const location = `${getGitItemName('app')}.git?ref=v1.0.0`
   for (const version of ['1.0.0', '1.1.0']) stage.origin.publishModule({ module: 'acme/app/aws', version, location })
+}
+
+async function publishPrivateModule(stage: GitTestbed): Promise<void> {
+  const { path } = await stage.publish('private')
+  stage.origin.serveGit('acme/private', { path, login: `x-access-token:${GIT_HOST_TOKEN}` })
+  const location = `${getGitItemName('private')}.git?ref=v1.0.0`
+  stage.origin.publishModule({ module: 'acme/private/aws', version: '1.0.0', location })
 }
 
 async function runScript(script: UpgradeTestScript, programs: Programs, setup: SharedSetup): Promise<ScriptRunResult> {

@@ -7,6 +7,9 @@ export const WIDGET_PROVIDER_ADDRESS = `${REGISTRY_HOST}/acme/widget`
 export const NET_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/net/aws`
 /** It requires the provider, and calls the module above. */
 export const APP_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/app/aws`
+/** Its files are in a repository that requires `GIT_HOST_TOKEN`. */
+export const PRIVATE_MODULE_ADDRESS = `${REGISTRY_HOST}/acme/private/aws`
+export const GIT_HOST_TOKEN = 'company-token'
 export const NET_REPOSITORY_ADDRESS = getGitItemName('net')
 
 export const REQUIRED_PROVIDER_HCL = formatRequiredProviders({ widget: '1.0.0' })
