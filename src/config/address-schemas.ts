@@ -43,6 +43,7 @@ export function listenHostSchema() {
     .string({ error })
     .transform((text) => text.replace(/^\[(.*)\]$/, '$1'))
     .refine((text) => isIP(text) !== 0 || isLookupName(text), { error })
+    .transform((host) => (isIP(host) === 0 ? host.toLowerCase() : host))
     .meta({ kind: 'host or address' })
 }
 

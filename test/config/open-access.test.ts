@@ -76,6 +76,10 @@ describe('a mirror without auth that other machines can reach', () => {
     expect((await load({ ...PRIVATE, publicUrl: `https://${host}/` })).auth).toBeUndefined()
   })
 
+  test.each(['LOCALHOST', 'Mirror.Localhost'])('is not one if it listens on %s', async (host) => {
+    expect((await load({ ...PRIVATE, listen: { host } })).auth).toBeUndefined()
+  })
+
   test('starts with mutual TLS', async () => {
     const tls = { certFile: '/tls.crt', keyFile: '/tls.key', clientCaFile: '/ca.pem' }
     expect((await load({ ...PRIVATE, listen: { host: '::', tls } })).auth).toBeUndefined()

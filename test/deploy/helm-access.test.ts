@@ -78,7 +78,7 @@ const ROWS: Row[] = [
   ['accept', gitHost(), parentJobValues],
   ['accept', gitHost(), realNamesSeedValues],
   ['accept', local('::1', 'https://[::1]:8443/')],
-  ['accept', local('localhost', 'https://mirror.localhost/')],
+  ['accept', local('LocalHost', 'https://mirror.localhost/')],
   ['reject', { origins, listen: { host: '::' } }, sidecarValues],
   ['reject', local('127.0.0.1', 'https://127.example.com/')],
   [

@@ -14,7 +14,7 @@
 
 {{/* Takes a name or an address. Not empty if only the pod itself can connect to it. */}}
 {{- define "terramirror.isLoopback" -}}
-{{- if regexMatch "^(127([.][0-9]+){3}|::1|(.*[.])?localhost)$" (toString . | trimAll "[]") }}true{{ end }}
+{{- if regexMatch "^(127([.][0-9]+){3}|::1|(.*[.])?localhost)$" (toString . | trimAll "[]" | lower) }}true{{ end }}
 {{- end }}
 
 {{/* Not empty if the admin API listens on the pod's address. */}}
