@@ -7,7 +7,7 @@ import { HclFileError } from './hcl-file-error.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { HclNotConstantError, type HclValue, isHclObject, lazyHclValue } from './value.ts'
 
-/** Stands for a value that was not sent to the mirror. */
+/** Stands for a value that was not sent to the mirror, or not stored there. */
 const WITHHELD = 'withheld'
 /** Begins the line of a redacted file that lists the original files. Terragrunt may exclude some of them. */
 const STANDS_FOR = '# stands for: '
@@ -75,7 +75,7 @@ export class AutoLoadedTfvars {
       throw new HclNotConstantError(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
       for (const path of this.#paths) this.#directory.tree.files.onWithheldValue?.(path, name)
-      throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
+      throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and the mirror does not have its value`)
     }
     const scope = { names: new Map([[WITHHELD, withheld]]) }
     if (!this.#used.has(name)) this.#used.set(name, this.#track(evaluateExpression(item.value, scope)))

@@ -76,10 +76,10 @@ export function listWithheldInputsInUse(
     remedy: 'Run warm again.',
   })
   const values = [...usage.withheldValues].flatMap(([path, names]) => {
-    const directory = getSourceTreeParentPath(path) || '.'
-    return isStoredVariableFile(path)
-      ? [...names].map((name) => describe(directory, `var.${name} of ${directory}`))
-      : []
+    if (!isStoredVariableFile(path)) return []
+    const directory = getSourceTreeParentPath(path)
+    const place = directory === '' ? '' : ` of ${directory}`
+    return [...names].map((name) => describe(directory || '.', `var.${name}${place}`))
   })
   return [
     ...values,

@@ -109,6 +109,7 @@ describe.each(SETTINGS)('a value in %s', (_, post, expression) => {
     expect(job.coverage?.notCovered).toContainEqual(
       expect.objectContaining({ reason: expect.stringMatching(/resumed without .*(release|var\.app)/) }),
     )
+    expect(JSON.stringify(job.coverage?.notCovered)).not.toMatch(/not sent| of \./)
   })
 })
 
