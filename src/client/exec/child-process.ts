@@ -19,8 +19,8 @@ export type CommandExitStatus = number | NodeJS.Signals
 
 /**
  * Runs commands with the descriptors of this process. While it is open, only SIGKILL ends this process, which also
- * kills the command. The command gets every other signal exactly once, because after a second one, Terraform exits
- * without saving its state.
+ * kills the command. Every other signal is passed on unless the probe shows that the command got it too, because after
+ * a second one, Terraform exits without saving its state.
  */
 export class ExecChildProcessRunner implements Disposable {
   readonly #interrupted = new AbortController()
