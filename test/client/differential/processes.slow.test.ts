@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync } from 'node:fs'
 import { chmod, cp, mkdir, readFile, symlink } from 'node:fs/promises'
@@ -11,7 +12,7 @@ import { ENV_PRESERVING_EXEC_SCRIPT } from '../../../src/base/runtime/env-preser
 import { findPrograms } from '../../clients.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { bufferBody, jsonReply } from '../../fixtures/origin/reply.ts'
-import { hasPrograms } from '../../prerequisites.ts'
+import { hasPrograms, prefers } from '../../prerequisites.ts'
 import { PROGRAM, PROGRAM_ENTRY_POINT } from '../../programs.ts'
 import { type TestLaptop, waitForProcessResult } from '../laptop.ts'
 import { ExecComparisonFixture } from './exec-comparison.ts'
@@ -203,12 +204,17 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
 
   describe('signals', () => {
     const PRINTED = ['SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
+    const withOwnMounts = (script: string) => ['unshare', '-rm', 'sh', '-ec', `${script}; exec "$@"`, 'sh']
+    const canMount = prefers(
+      'mount namespaces',
+      spawnSync('unshare', ['-rm', 'mount', '--bind', '/bin/sh', '/bin/sh']).status === 0,
+    )
 
     /** Starts a command that prints its signals, and resolves when exec is passing them on. */
-    async function start(wrapper: readonly string[] = []) {
+    async function start({ wrapper = [], system = [] }: { wrapper?: string[]; system?: string[] } = {}) {
       const script = `for (const name of ${JSON.stringify(PRINTED)}) process.on(name, () => console.log(name))
         process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1000); console.log('started')`
-      const command = [...PROGRAM, 'exec', '--', ...wrapper, process.execPath, '--eval', script]
+      const command = [...system, ...PROGRAM, 'exec', '--', ...wrapper, process.execPath, '--eval', script]
       const child = laptop.start(command, { detached: true })
       const pid = child.pid ?? Number.NaN
       const lines = createInterface(child.stdout as Readable)[Symbol.asyncIterator]()
@@ -237,14 +243,22 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     test.each([{ wrapper: [] }, { wrapper: ['setsid'] }])(
       'a signal to the process group reaches the command exactly once, with the wrapper $wrapper',
       async ({ wrapper }) => {
-        const { pid, expectDelivery, expectNoRepetition } = await start(wrapper)
+        const { pid, expectDelivery, expectNoRepetition } = await start({ wrapper })
         await expectDelivery(-pid, 'SIGINT')
         await expectNoRepetition()
       },
     )
 
-    test('a signal to the group and another to the process each reach the command once, in any order', async () => {
-      const { pid, readLine, expectDelivery, expectNoRepetition } = await start()
+    test.for([
+      { name: 'this system', system: [] },
+      { name: 'a system whose sh is Bash', system: withOwnMounts('mount --bind "$(command -v bash)" /bin/sh') },
+      {
+        name: "a system with cat only on the user's PATH",
+        system: withOwnMounts('cp /bin/cat ~/bin/; mount --bind /dev/null /bin/cat'),
+      },
+    ])('a signal to the group and another to the process each arrive once on $name', async ({ system }, { skip }) => {
+      skip(system.length > 0 && !canMount)
+      const { pid, readLine, expectDelivery, expectNoRepetition } = await start({ system })
       for (const toGroup of PRINTED) {
         for (const toProcess of PRINTED.filter((signal) => signal !== toGroup)) {
           // A stopped process gets its signals together, and not in the order in which they were sent.
