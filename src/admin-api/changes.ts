@@ -98,7 +98,7 @@ export const PinRequest = z.strictObject({
   items: z.array(z.string().max(600)).max(10_000).prefault([]),
   /** IDs of jobs whose fetched or found items to pin. If a job is incomplete, nothing is removed from the set. */
   jobs: z.array(z.string().max(64)).max(1_000).prefault([]),
-  /** An incomplete job replaces the set too, if it succeeded without `strict` and no item got an upstream error. */
+  /** Has no effect. The command of version 1.6 sends it after a job that did not cover everything. */
   allowUncovered: z.boolean().optional(),
 })
 export type PinRequest = z.infer<typeof PinRequest>

@@ -33,7 +33,7 @@ export const JobItem = z.object({
   item: z.string(),
   /** Null while the item is pending. */
   outcome: JobItemOutcome.nullable(),
-  /** Why the item failed, or why a policy hides it. */
+  /** Why the item failed, or why clients cannot install it although it is cached. */
   reason: z.string().optional(),
   code: z.string().optional(),
   /** Bytes processed so far. */
@@ -65,13 +65,13 @@ export const WarmCoverage = z.object({
   notCoveredCount: z.int(),
   /** How many of those entries are about Git LFS pointers in a registry module, and so lack no item. */
   pointerCount: z.int().optional(),
-  /** How many failed items are needed only by optional roots and files. The command still exits with 0. */
+  /** How many failed items are needed only by optional roots and files. With `strict=false`, they fail nothing. */
   optionalFailures: z.int(),
   /** How many of the other failed items are sources that are not mirrored. Missing if there are none. */
   notMirrored: z.int().optional(),
   /** How many items come from the cache because their origin failed. Missing if there are none. */
   outdated: z.int().optional(),
-  /** What may be missing, outdated or evicted, or differs from its origin. These do not fail `--strict`. */
+  /** What may be missing, outdated or evicted, or differs from its origin. These fail nothing. */
   warnings: z.array(UncoveredDependency).optional(),
   /** Git sources without a `ref`. They are covered, so this is only a note. Both keys are missing if there are none. */
   withoutRef: z.array(z.object({ file: z.string(), line: z.int(), source: z.string() })).optional(),

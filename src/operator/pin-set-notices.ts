@@ -11,22 +11,21 @@ export function formatPinnedTotals({ held, bytes, replica }: PinSet): string {
   return `${held} cached, ${prettyBytes(bytes)}${scope}`
 }
 
-/** Says what an incomplete job did to a set. `whyOnlyAdded` is for a job that has succeeded. */
-export function warnIfPinSetIncomplete({ name, incomplete, dropped, refs }: PinSet, whyOnlyAdded?: string): void {
-  if (incomplete === undefined) return
-  const notice = `the pin set ${name} is incomplete, because ${incomplete}.`
-  if (dropped === undefined) {
-    const note =
-      whyOnlyAdded ?? (refs && `Git refs may keep their earlier commits; see "terramirror pin show ${name}".`)
-    printNotice(`${notice} Items were only added, and nothing was removed.${note ? ` ${note}` : ''}`)
-  } else printNotice(notice)
+/** Explains a change that should have replaced a set, but could only add to it. */
+export function warnIfOnlyAdded({ name, incomplete, dropped, refs }: PinSet): void {
+  if (dropped !== undefined) return
+  const cause =
+    incomplete === undefined
+      ? `the pin set ${name} was not replaced, because its job did not cover everything.`
+      : `the pin set ${name} is incomplete, because ${incomplete}.`
+  const note = refs === undefined ? '' : ` Git refs may keep their earlier commits; see "terramirror pin show ${name}".`
+  printNotice(`${cause} Items were only added, and nothing was removed.${note}`)
 }
 
-/** An upgrade drops many versions on purpose. An incomplete job may drop them by mistake, so all of those are named. */
-export function printDroppedPins({ name, incomplete, dropped = [] }: PinSet): void {
+/** Names only a few, because an upgrade drops many versions on purpose. */
+export function printDroppedPins({ name, dropped = [] }: PinSet): void {
   if (dropped.length === 0) return
-  const shown = incomplete === undefined ? dropped.slice(0, MAX_DROPPED) : dropped
-  const rest = shown.length < dropped.length ? `; "terramirror pin show ${name}" lists all of them` : ''
+  const rest = dropped.length > MAX_DROPPED ? `; "terramirror pin show ${name}" lists all of them` : ''
   printNotice(`the pin set ${name} was replaced, and lost ${pluralize(dropped.length, 'name')}${rest}`)
-  for (const item of shown) printNotice(`dropped from ${name}: ${item}`)
+  for (const item of dropped.slice(0, MAX_DROPPED)) printNotice(`dropped from ${name}: ${item}`)
 }

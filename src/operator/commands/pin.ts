@@ -13,7 +13,7 @@ import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '..
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import { readLockFileOptions } from '../lock-file-option.ts'
 import { printPaginatedList } from '../paginated-list.ts'
-import { formatPinnedTotals, printDroppedPins, warnIfPinSetIncomplete } from '../pin-set-notices.ts'
+import { formatPinnedTotals, printDroppedPins, warnIfOnlyAdded } from '../pin-set-notices.ts'
 import { checkRepositoryArgument, parseRepositoryWithoutRef, suggestRepository } from '../repository.ts'
 
 interface SetOptions extends AdminCommandOptions {
@@ -74,7 +74,7 @@ async function setPins(
   for (const item of items) await checkRepositoryArgument(client, [item])
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
-  warnIfPinSetIncomplete(set)
+  warnIfOnlyAdded(set)
   printDroppedPins(set)
   if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')
   if (set.held < body.items.length) await suggestRepository(client, ...body.items)

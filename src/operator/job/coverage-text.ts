@@ -1,18 +1,26 @@
+import type { WarmFailureKind } from '../../admin-api/job-failure.ts'
 import type { UncoveredDependency, WarmCoverage } from '../../admin-api/jobs.ts'
+import { shellQuote } from '../../base/runtime/shell-quote.ts'
+import { formatSameCause, groupByCause } from './failure-cause.ts'
 
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
-const MAX_GAPS = 50
+const MAX_CAUSES = 20
 const MAX_NOTED = 3
 
-/**
- * Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. Long lists are
- * truncated only if `fullListCommand` is given.
- */
-export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListCommand?: string): string {
+interface CoverageTextOptions {
+  /** Lists all that this text leaves out. Without it, nothing is left out. */
+  readonly fullListCommand?: string
+  /** Repeat a cause for each entry that has it. */
+  readonly repeatsCauses?: boolean
+}
+
+/** Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. */
+export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: CoverageTextOptions = {}): string {
   if (coverage === undefined) return ''
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [], withoutRefCount = 0 } = coverage
   if (rootCount + notCoveredCount + warnings.length + withoutRefCount === 0) return ''
+  const { fullListCommand } = options
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
   const lines = [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
@@ -22,27 +30,63 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, fullListC
     ),
     ...(rootCount > shownRoots.length ? [`  and ${rootCount - shownRoots.length} more`] : []),
     `not covered: ${notCoveredCount || 'nothing'}`,
-    ...formatGaps(notCovered, notCoveredCount, fullListCommand),
-    ...(warnings.length === 0 ? [] : ['warnings, which --strict ignores:']),
-    ...formatGaps(warnings, warnings.length, fullListCommand),
+    ...formatGaps(notCovered, notCoveredCount, options),
+    ...(warnings.length === 0 ? [] : ['warnings:']),
+    ...formatGaps(warnings, warnings.length, options),
     ...formatNotes(coverage, fullListCommand),
   ]
   return `${lines.join('\n')}\n`
 }
 
+/** Names the options with which a failed warm would accept less, as far as they would help. */
+export function describeWaysToSucceed(
+  failure: WarmFailureKind | 'unfinished' | undefined,
+  coverage: WarmCoverage | undefined,
+): string {
+  if (failure === undefined || failure === 'unfinished' || coverage === undefined) return ''
+  const root = findRootToExclude(coverage)
+  return [
+    root === undefined
+      ? ''
+      : `To skip a root that no one deploys, exclude it, as in --exclude ${shellQuote(`./${root}`)}\n`,
+    failure === 'coverage' ? 'To accept a partial result, add --no-strict. A pin set then only grows.\n' : '',
+  ].join('')
+}
+
+/** The innermost root of the first gap that is in one, unless excluding it would leave no root. */
+function findRootToExclude({ roots, notCovered }: WarmCoverage): string | undefined {
+  const isIn = (path: string, directory: string) => `${path}/`.startsWith(`${directory}/`)
+  const paths = roots.map(({ path }) => path).sort()
+  return notCovered
+    .map(({ file }) => paths.findLast((root) => isIn(file, root)))
+    .find((root) => root !== undefined && root !== '.' && paths.some((path) => !isIn(path, root)))
+}
+
 function formatGaps(
   listed: readonly UncoveredDependency[],
   count: number,
-  fullListCommand: string | undefined,
+  { fullListCommand, repeatsCauses }: CoverageTextOptions,
 ): string[] {
-  const gaps = listed.slice(0, fullListCommand === undefined ? undefined : MAX_GAPS)
+  const groups = repeatsCauses ? listed.map((gap) => [gap] as const) : groupByCause(listed)
+  const shown = groups.slice(0, fullListCommand === undefined ? undefined : MAX_CAUSES)
   return [
-    ...gaps.flatMap(({ file, line, reason, remedy }) => [
+    ...shown.flatMap(([{ file, line, reason, remedy }, ...others]) => [
       `  ${formatLocation(file, line)}${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
+      ...formatSameCause(
+        others.map((other) => nameGap(other, reason)),
+        fullListCommand,
+      ),
     ]),
-    ...formatRest(count - gaps.length, fullListCommand),
+    ...formatRest(count - shown.flat().length, fullListCommand),
   ]
+}
+
+/** What sets a gap apart from another one, which has the same cause and the reason `explained`. */
+function nameGap({ file, line, reason, item }: UncoveredDependency, explained: string): string {
+  const [subject] = reason.split(': ')
+  const name = item ?? (reason === explained ? '' : subject)
+  return `${formatLocation(file, line)}${name}`.replace(/: $/, '')
 }
 
 /** Empty for an item that the request names, and for the job as a whole. */

@@ -1,27 +1,24 @@
-import type { Job, JobItem } from '../../admin-api/jobs.ts'
+import type { Job } from '../../admin-api/jobs.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { formatByteProgress, formatRateAndEta } from '../../command-line/terminal/progress.ts'
 import { CliProgressRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
-import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
 const MIN_INTERVAL_MS = 1_000
 const MAX_INTERVAL_MS = 10_000
 
 /**
  * Shows progress as plain lines, for logs. The interval grows from one second to ten, so that a long job does not flood
- * the log. No line is repeated within ten seconds. Failures and repairs are shown immediately.
+ * the log. No line is repeated within ten seconds.
  */
 export class PlainTextJobProgressDisplay implements JobProgressDisplay {
   readonly #now: () => number
   readonly #write: (line: string) => void
   readonly #startedAt: number
   readonly #rate = new CliProgressRateMeter()
-  readonly #reportedItems = new Set<string>()
   /** A job that waits sends no events. */
   readonly #repeatTimer = setInterval(() => this.#current && this.update(this.#current), MIN_INTERVAL_MS).unref()
   #current: Job | undefined
-  #kind: Job['kind'] = 'warm'
   #lastAt: number
   #lastLine = ''
 
@@ -36,7 +33,6 @@ export class PlainTextJobProgressDisplay implements JobProgressDisplay {
   update(job: Job): void {
     const now = this.#now()
     this.#current = job
-    this.#kind = job.kind
     this.#rate.add(job.progress.bytes, now)
     const pause = Math.min(Math.max((now - this.#startedAt) / 10, MIN_INTERVAL_MS), MAX_INTERVAL_MS)
     if (now - this.#lastAt < pause) return
@@ -47,10 +43,8 @@ export class PlainTextJobProgressDisplay implements JobProgressDisplay {
     this.#write(line)
   }
 
-  reportItem(item: JobItem): void {
-    if (!isJobItemFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
-    this.#reportedItems.add(item.item)
-    this.#write(formatJobItemResult(this.#kind, item))
+  reportItem(line: string): void {
+    this.#write(line)
   }
 
   printMessage(text: string): void {

@@ -1,10 +1,9 @@
 import cliProgress, { type MultiBar, type SingleBar } from 'cli-progress'
-import type { Job, JobItem } from '../../admin-api/jobs.ts'
+import type { Job } from '../../admin-api/jobs.ts'
 import { formatByteProgress, formatProgressBar, formatRateAndEta } from '../../command-line/terminal/progress.ts'
 import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
 import { CliProgressRateMeter } from '../../command-line/terminal/transfer-rate-meter.ts'
 import type { JobProgressDisplay } from './job-display.ts'
-import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
@@ -13,7 +12,6 @@ export class JobProgressBars implements JobProgressDisplay {
   readonly #bars: MultiBar
   readonly #both: readonly SingleBar[]
   readonly #rate = new CliProgressRateMeter()
-  readonly #reportedItems = new Set<string>()
   #job: Job | undefined
   #isOpen = true
 
@@ -37,10 +35,8 @@ export class JobProgressBars implements JobProgressDisplay {
     this.#rate.add(job.progress.bytes, performance.now())
   }
 
-  reportItem(item: JobItem): void {
-    if (!isJobItemFailedOrRepaired(item) || this.#reportedItems.has(item.item)) return
-    this.#reportedItems.add(item.item)
-    this.printMessage(formatJobItemResult(this.#job?.kind ?? 'warm', item))
+  reportItem(line: string): void {
+    this.printMessage(line)
   }
 
   printMessage(text: string): void {

@@ -1,18 +1,19 @@
 import prettyBytes from 'pretty-bytes'
 import { findJobFailure } from '../../admin-api/job-failure.ts'
-import type { Job } from '../../admin-api/jobs.ts'
+import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import type { ExitCode } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { formatSeconds } from '../../command-line/terminal/time-format.ts'
-import { formatWarmCoverage } from './coverage-text.ts'
+import { describeWaysToSucceed, formatWarmCoverage } from './coverage-text.ts'
+import { formatSameCause, groupByCause } from './failure-cause.ts'
 import { formatJobItemResult, formatOutcomeCounts } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
 
 /** A longer list would scroll the summary away. `jobs show` lists everything. */
-const MAX_SHOWN = 50
+const MAX_CAUSES = 20
 
 /**
- * Prints a summary, each failure with its reason, `details`, and what is not covered. With `json`, prints the job and
+ * Prints a summary, each cause of failure, `details`, and what is not covered. With `json`, prints the job and
  * its failed items. Returns the exit code.
  * @throws CommandError if the output cannot be written
  */
@@ -21,34 +22,46 @@ export async function printJobResult(
   { json, details = '' }: { readonly json: boolean; readonly details?: string },
 ): Promise<ExitCode> {
   const { job, failedItems, isInterrupted } = finished
-  const coverage = formatWarmCoverage(job.coverage, `terramirror jobs show ${job.id}`)
+  const coverage = formatWarmCoverage(job.coverage, { fullListCommand: `terramirror jobs show ${job.id}` })
+  const advice = describeWaysToSucceed(findJobFailure(job), job.coverage)
   await (json
     ? printJson({ ...job, items: failedItems, next: null })
-    : print(formatResult(finished) + details + coverage))
+    : print(formatResult(finished) + details + coverage + advice))
   return isInterrupted ? 130 : getJobExitCode(job)
 }
 
-/** 0 if the job is done and no item failed, apart from optional ones. Only `warm --strict` itself is stricter. */
 export function getJobExitCode(job: Job): ExitCode {
   return findJobFailure(job) === undefined ? 0 : 1
 }
 
-function formatResult({ job, failedItems: failures }: FinishedJob): string {
-  // These are listed as not covered, with the file that needs them.
-  const listedAsNotCovered = new Set(job.coverage?.notCovered.map(({ item }) => item))
-  const remaining = failures.filter(({ item }) => !listedAsNotCovered.has(item))
-  const { id, kind, state, reason, progress, startedAt, finishedAt } = job
+function formatResult({ job, failedItems }: FinishedJob): string {
+  const { kind, state, reason, progress, startedAt, finishedAt } = job
   const seconds = (Date.parse(finishedAt ?? '') - Date.parse(startedAt ?? '')) / 1000
   const span = Number.isNaN(seconds) ? '' : ` in ${formatSeconds(seconds)}`
+  const isFailedWarm = kind === 'warm' && state === 'done' && findJobFailure(job) !== undefined
   const lines = [
-    `${kind} ${state}${span}: ${formatOutcomeCounts(job)}; ${prettyBytes(progress.bytes)}`,
+    `${kind} ${isFailedWarm ? 'failed' : state}${span}: ${formatOutcomeCounts(job)}; ${prettyBytes(progress.bytes)}`,
     ...(reason === undefined ? [] : [reason]),
-    ...remaining.slice(0, MAX_SHOWN).map((item) => `  ${formatJobItemResult(kind, item)}`),
+    ...formatFailedItems(job, failedItems),
   ]
-  if (remaining.length > MAX_SHOWN) {
-    lines.push(`  and ${remaining.length - MAX_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
-  }
   return `${lines.join('\n')}\n`
+}
+
+/** Leaves out what is listed as not covered or as a warning, with the file that needs it. */
+function formatFailedItems({ id, kind, coverage }: Job, items: readonly JobItem[]): string[] {
+  const listed = [...(coverage?.notCovered ?? []), ...(coverage?.warnings ?? [])]
+  const listedNames = new Set(listed.map(({ item }) => item))
+  const fullListCommand = `terramirror jobs show ${id} --outcome failed --all`
+  const groups = groupByCause(items.filter(({ item }) => !listedNames.has(item)))
+  const lines = groups.slice(0, MAX_CAUSES).flatMap(([first, ...others]) => [
+    `  ${formatJobItemResult(kind, first)}`,
+    ...formatSameCause(
+      others.map(({ item }) => item),
+      fullListCommand,
+    ),
+  ])
+  const omitted = groups.slice(MAX_CAUSES).flat().length
+  return omitted === 0 ? lines : [...lines, `  and ${omitted} more: ${fullListCommand}`]
 }
 
 /**

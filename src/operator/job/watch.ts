@@ -3,10 +3,12 @@ import { CommandError } from '../../command-line/command-error.ts'
 import { InterruptHandler } from '../../command-line/interrupt-handler.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
+import { identifyCause } from './failure-cause.ts'
 import type { JobProgressDisplay } from './job-display.ts'
 import { subscribeToJobEvents } from './job-events.ts'
 import { PlainTextJobProgressDisplay } from './plain-text-progress.ts'
 import { JobProgressBars } from './progress-bars.ts'
+import { formatJobItemResult, isJobItemFailedOrRepaired } from './progress-text.ts'
 
 export interface WatchJobOptions {
   /** Do not show progress. */
@@ -56,12 +58,20 @@ async function showJob(
   }: { readonly display: JobProgressDisplay; readonly signal: AbortSignal; readonly isStarted: boolean },
 ): Promise<Job> {
   let last: Job | undefined
+  const reported = new Set<string>()
+  const reportOnce = (item: JobItem, kind: Job['kind']) => {
+    // Each item that a verification reports is damage of its own.
+    const key = kind === 'warm' ? identifyCause(item) : item.item
+    if (!reported.has(key)) display.reportItem(formatJobItemResult(kind, item))
+    reported.add(key)
+  }
   try {
     const onLost = (reason: string) => display.printMessage(`${reason}; trying again`)
     for await (const { event, data } of subscribeToJobEvents(client, id, { ...how, onLost })) {
-      if (event === 'item') display.reportItem(data)
-      else display.update(data)
-      if (event === 'job') last = data
+      if (event === 'job') {
+        last = data
+        display.update(data)
+      } else if (isJobItemFailedOrRepaired(data)) reportOnce(data, last?.kind ?? 'warm')
     }
   } catch (error) {
     if (!how.signal.aborted) throw error

@@ -2,7 +2,13 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
 import type { DeepReadonly } from '../../admin-api/common.ts'
-import { findJobFailure, findWarmPlanFailure } from '../../admin-api/job-failure.ts'
+import {
+  countFailedJobItems,
+  countUnavailablePlanItems,
+  findJobFailure,
+  findWarmPlanFailure,
+  type WarmFailureKind,
+} from '../../admin-api/job-failure.ts'
 import { type Job, type JobItem, MAX_LISTED_JOB_ITEMS } from '../../admin-api/jobs.ts'
 import {
   WarmDryRunResponse,
@@ -69,32 +75,31 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
   const routes = createEmptyAdminRouter()
   routes.openAPIRegistry.registerPath(warm)
   routes.post(warm.path, async (context) => {
-    const { wait, strict, ...request } = await readWarmHttpRequest(context.req)
+    const { wait, wantsVerdict, ...request } = await readWarmHttpRequest(context.req)
     const { change } = context.var
-    const { pin, dryRun, platforms, followModules } = request
+    const { pin, strict, dryRun, platforms, followModules } = request
     const named = describeWarm(request)
     if (dryRun) change.discard()
     await change.begin(named ?? 'nothing', { pin, strict, platforms, followModules })
     const isEmpty = named === undefined
     if (isEmpty && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])
-    if (dryRun) return await planWarm(context, parts, request, { wait, strict })
-    return await startWarm(context, parts, request, { wait, strict, isEmpty })
+    if (dryRun) return await planWarm(context, parts, request, { strict, wantsVerdict })
+    return await startWarm(context, parts, request, { wait, isEmpty })
   })
   return routes
 }
 
-/** Responds to a dry run with its plan. Only with `wait` or `strict` can the plan's result fail the request. */
 async function planWarm(
   context: Context<AdminHonoEnv>,
   parts: WarmRouteParts,
   request: WarmRequest,
-  { wait, strict }: { wait: boolean; strict: boolean | undefined },
+  { strict, wantsVerdict }: { strict: boolean; wantsVerdict: boolean },
 ): Promise<Response> {
   const plan = await parts.warm.plan(request, AbortSignal.any([context.req.raw.signal, parts.stopping]))
-  const reason = wait || strict ? findWarmPlanFailure(plan, { strict }) : undefined
+  const failure = wantsVerdict ? findWarmPlanFailure(plan, { strict }) : undefined
   const result = { ...plan, ...warnIfEmpty(plan.items.length) }
-  if (reason !== undefined) return fail(context, result, `the dry run failed: ${reason}`)
-  return context.json(result, 200)
+  if (failure === undefined) return context.json(result, 200)
+  return fail(context, result, `the dry run failed: ${describeFailure(failure, countUnavailablePlanItems(plan))}`)
 }
 
 /** Starts the job, and responds with 202. With `wait`, the job's result replaces that response. */
@@ -102,21 +107,18 @@ async function startWarm(
   context: Context<AdminHonoEnv>,
   parts: WarmRouteParts,
   request: WarmRequest,
-  { wait, strict, isEmpty }: { wait: boolean; strict: boolean | undefined; isEmpty: boolean },
+  { wait, isEmpty }: { wait: boolean; isEmpty: boolean },
 ): Promise<Response> {
   const { change } = context.var
   const { pin } = request
-  const job = await parts.warm.start(
-    { ...request, strict, ...(pin !== undefined && { allowUncovered: !strict }) },
-    change,
-  )
+  const job = await parts.warm.start(request, change)
   change.target += TARGET_WORDS.job + job.id
   if (pin !== undefined) {
     // The pin gets its own audit entry, so that a search for the action `pin` finds every change to a pin set.
     const target = `${pin}${TARGET_WORDS.pinJob}${job.id}`
     await parts.audit.record([{ ...change.caller, action: 'pin', target, result: 'done' }])
   }
-  if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin, strict }))
+  if (wait) context.set('finish', respondWhenJobEnds.bind(undefined, context, parts, { id: job.id, pin }))
   const started = { ...job, ...(isEmpty && { warnings: [NOTHING_TO_WARM] }) }
   return context.json(started, 202, { Location: `${parts.base}/jobs/${job.id}` })
 }
@@ -127,7 +129,7 @@ async function startWarm(
 async function respondWhenJobEnds(
   context: Context<AdminHonoEnv>,
   { jobs, pins, base, stopping }: WarmRouteParts,
-  { id, pin, strict }: { id: string; pin: string | undefined; strict: boolean | undefined },
+  { id, pin }: { id: string; pin: string | undefined },
 ): Promise<Response> {
   disableIdleTimeout(context.env.incoming)
   const signal = AbortSignal.any([context.req.raw.signal, stopping, AbortSignal.timeout(MAX_WAIT_MS)])
@@ -148,9 +150,18 @@ async function respondWhenJobEnds(
     ...(job.state === 'done' && warnIfEmpty(job.progress.total)),
     ...(hasCached && warnOfNotes((await jobs.items(id, { limit: job.progress.total })).items)),
   }
-  const reason = findJobFailure(job, { strict })
-  if (reason !== undefined) return fail(context, result, `job ${id} failed: ${reason}`)
-  return context.json(result, 201, { Location: `${base}/jobs/${id}` })
+  const failure = findJobFailure(job)
+  if (failure === undefined) return context.json(result, 201, { Location: `${base}/jobs/${id}` })
+  const reason =
+    failure === 'unfinished'
+      ? (job.reason ?? `its state is ${job.state}`)
+      : describeFailure(failure, countFailedJobItems(job))
+  return fail(context, result, `job ${id} failed: ${reason}`)
+}
+
+function describeFailure(kind: WarmFailureKind, failedCount: number): string {
+  if (kind === 'items') return `${failedCount} of its items could not be fetched`
+  return 'not everything is covered; fix what coverage.notCovered lists, or accept a partial result with strict=false'
 }
 
 function fail(context: Context<AdminHonoEnv>, result: object, message: string): Response {

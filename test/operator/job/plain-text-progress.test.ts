@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from 'vitest'
 import { PlainTextJobProgressDisplay } from '../../../src/operator/job/plain-text-progress.ts'
-import { sampleFailedJobItem, sampleRunningJob } from '../samples.ts'
+import { sampleRunningJob } from '../samples.ts'
 
 /** Simulates a job of this many seconds, with ten updates per second. */
 function show(seconds: number): { lines: string[]; display: PlainTextJobProgressDisplay } {
@@ -29,21 +29,6 @@ test('progress lines are printed at most once a second, and at least every ten s
 test('a progress line shows items, bytes, rate and time left', () => {
   const { lines } = show(20)
   expect(lines[4]).toBe('warm: 5 of 20 items, 5 MB of 20 MB, 1 MB/s, 15 s left')
-})
-
-test('each failed or repaired item is printed immediately and only once, with its reason', () => {
-  const { lines, display } = show(0)
-  display.reportItem(sampleFailedJobItem())
-  display.reportItem(sampleFailedJobItem())
-  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: null }))
-  display.reportItem(sampleFailedJobItem({ item: 'x', outcome: 'held' }))
-  const { reason: _, ...succeeded } = sampleFailedJobItem({ item: 'y', outcome: 'done' })
-  display.reportItem(succeeded)
-  display.reportItem({ item: 'z', outcome: 'done', bytes: 0, reason: 'it was damaged, and was fetched again' })
-  expect(lines).toEqual([
-    'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)',
-    'z: fetched: it was damaged, and was fetched again',
-  ])
 })
 
 test.each([

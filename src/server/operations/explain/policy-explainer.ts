@@ -29,6 +29,13 @@ export interface PolicyExplainerParts {
   readonly now: () => number
 }
 
+/** Why clients cannot install an item, although it is cached. */
+export interface HiddenItemReason {
+  readonly reason: string
+  /** Set if the cause is an error, and not a rule. */
+  readonly code?: string
+}
+
 /** Reports what policies hide, and why. Only `findHiddenReason` and `reviewPublished` may query an origin. */
 export class PolicyExplainer {
   readonly #parts: PolicyExplainerParts
@@ -129,15 +136,18 @@ export class PolicyExplainer {
    * Returns why the global policy hides an item, or why a minimum age cannot admit it. Undefined if neither applies.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async findHiddenReason(name: string, { queriesOrigin }: { queriesOrigin: boolean }): Promise<string | undefined> {
+  async findHiddenReason(
+    name: string,
+    { queriesOrigin }: { queriesOrigin: boolean },
+  ): Promise<HiddenItemReason | undefined> {
     const context = queriesOrigin ? createInternalRequestContext() : undefined
     const dateProblem = context && (await this.#findDateProblem(name, context))
     const filter = this.#filterOf(undefined)
     const [violation] = filter === undefined ? [] : await findViolations(filter, name, context)
-    return violation ? `it ${describeViolationEffect(violation)}` : dateProblem
+    return violation ? { reason: `it ${describeViolationEffect(violation)}` } : dateProblem
   }
 
-  async #findDateProblem(name: string, context: RequestContext): Promise<string | undefined> {
+  async #findDateProblem(name: string, context: RequestContext): Promise<HiddenItemReason | undefined> {
     const [address = '', version] = name.split(' ')
     if (hasGitSourcePrefix(address) || version === undefined) return undefined
     const item = parseFullItemAddress(address)
@@ -146,7 +156,7 @@ export class PolicyExplainer {
       return undefined
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      return `it cannot be installed under a minimum age yet: ${error.message}`
+      return { reason: `it cannot be installed under a minimum age yet: ${error.message}`, code: error.code }
     }
   }
 

@@ -35,13 +35,13 @@ const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
   force: () => 'with force',
   forget: () => 'including the checksums',
   layout: (layout) => layout === 'mirror' && 'as a providers mirror directory',
+  'no-strict': () => 'accepting a partial result',
   pin: (name) => html`for ${renderPinSet(name)}`,
   pins: (name) => html`from ${renderPinSet(name)}`,
   platforms: (platforms) => `for ${platforms === '*' ? 'all platforms' : platforms}`,
   prefix: (prefix) => `whose names start with ${prefix}`,
   scope: (scope) => scope === 'replica' && 'of this replica only',
   since: (time) => `cached since ${time}`,
-  strict: () => 'in strict mode',
   upgradeFrom: (version) => `with the upgrade from ${version}`,
 }
 /** The target of a request that was rejected before it was read is its path. */
@@ -57,8 +57,9 @@ const PURGE_TOTALS = new RegExp(`: (\\d+) items?, (\\d+)${TARGET_WORDS.bytes}$`)
 /** Says what an entry records. */
 export function renderAuditSentence(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
   const { subject, job, options } = readTarget(line)
-  const phrases = Object.entries(options).flatMap(([name, value]) => {
-    const phrase = value && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
+  const phrases = Object.entries(options).flatMap(([option, value]) => {
+    const name = value === false ? `no-${option}` : option
+    const phrase = value !== '' && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
     return phrase ? [html`, ${phrase}`] : []
   })
   const verb = chooseVerb(line, subject, job)

@@ -191,7 +191,7 @@ function result(job: DeepReadonly<Job>): HtmlMarkup {
   const badge = job.succeeded
     ? renderStatusBadge(gaps ? 'warning' : 'good', 'Succeeded')
     : renderStatusBadge('bad', 'Failed')
-  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : gaps}${job.strict && ' (strict)'}</small>`
+  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : gaps}</small>`
 }
 
 function notCovered({ coverage }: DeepReadonly<Job>): HtmlContent {

@@ -84,7 +84,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
   async run({ operations }, form, change) {
     const request = readRequest(form)
     await change.begin('pasted text', { platforms: request.platforms })
-    const { id } = await operations.warm.start(request, change)
+    const { id } = await operations.warm.start({ ...request, strict: true }, change)
     change.target += TARGET_WORDS.job + id
     return buildConsoleUrl('job', { id })
   },

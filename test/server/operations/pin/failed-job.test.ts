@@ -69,7 +69,7 @@ test('a first warm that caches nothing creates no set', async () => {
 test.each([false, true])(
   'a warm that does not cover everything fails its set only if it is strict: %s',
   async (strict) => {
-    const job = await warm(['one'], { pin: 'ci', checkout: NOT_COVERED, strict, allowUncovered: !strict })
+    const job = await warm(['one'], { pin: 'ci', checkout: NOT_COVERED, strict })
     expect(sets.get('ci')).toHaveProperty('incomplete')
     expect(sets.failed).toEqual(strict ? [{ name: 'ci', job }] : [])
   },

@@ -222,7 +222,7 @@ test('a resumed job that lacks a value only adds to its pin set, and marks it as
   })
   await pinSets.put('ci', { items: [`${NET} 2.0.0`], lockFiles: [], jobs: [] })
   const posted = inFiles({ 'terraform.tfvars': TFVARS })(indirect())
-  const { resume } = await interrupt({ ...posted, pin: 'ci', allowUncovered: true })
+  const { resume } = await interrupt({ ...posted, pin: 'ci' })
   const { job } = await resume({ pinSets })
   expect(sets.get('ci')).toMatchObject({ items: [`${NET} 2.0.0`, `${OUTER} 1.0.0`], failedJob: job.id })
 })

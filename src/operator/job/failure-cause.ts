@@ -1,0 +1,42 @@
+const MAX_NAMED = 3
+
+/** The mirror truncates long reasons, at a place that depends on the length of the item's name. */
+const COMPARED_LENGTH = 300
+
+const ERROR_CODE_AT_END = /\([A-Z_]+\)$/
+const HOST = /^\W*(?:git::)?(?:\w+:\/\/)?([^/]*[.:][^/]*)\//
+const VERSION = /^\W*v?\d+\.\d+(?:\.\d+)?(?:[-+][\w.+-]*)?\W*$/
+const PLATFORM = /^\W*(?:linux|darwin|windows|\w+bsd|solaris)_\w+\W*$/
+
+/** A failed item, or something that is not covered. */
+interface Failure {
+  readonly item?: string | undefined
+  readonly reason?: string | undefined
+  readonly code?: string | undefined
+  readonly remedy?: string
+}
+
+/** Equal for failures that differ only in their items, such as all those of an outage. Hosts set causes apart. */
+export function identifyCause({ item, reason = '', code, remedy }: Failure): string {
+  const isAboutItem = item !== undefined || ERROR_CODE_AT_END.test(reason)
+  const cause = isAboutItem ? reason.split(/\s+/).flatMap(omitItemName).join(' ').slice(0, COMPARED_LENGTH) : reason
+  return JSON.stringify([cause, code, remedy])
+}
+
+function omitItemName(word: string): string[] {
+  if (word.includes('/')) return [HOST.exec(word)?.[1] ?? '']
+  return VERSION.test(word) || PLATFORM.test(word) ? [] : [word]
+}
+
+/** In the order of their first failures. */
+export function groupByCause<T extends Failure>(failures: readonly T[]): (readonly [T, ...T[]])[] {
+  return [...Map.groupBy(failures, identifyCause).values()] as [T, ...T[]][]
+}
+
+/** The lines below an explanation that name the other failures with that cause: all, unless a command lists them. */
+export function formatSameCause(names: readonly string[], fullListCommand: string | undefined): string[] {
+  if (names.length === 0) return []
+  const shown = fullListCommand === undefined ? names : names.slice(0, MAX_NAMED)
+  const rest = shown.length < names.length ? [`and others: ${fullListCommand}`] : []
+  return [`    ${names.length} more with the same cause:`, ...[...shown, ...rest].map((line) => `      ${line}`)]
+}
