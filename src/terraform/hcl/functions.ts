@@ -1,5 +1,6 @@
 import { createRequire } from 'node:module'
 import { posix } from 'node:path'
+import { tryOrUndefined } from '../../base/errors.ts'
 import { spendHclEvaluationSteps, VALUES_PER_STEP, withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
@@ -29,6 +30,8 @@ const yamlParser = lazyHclValue((): typeof import('./yaml-parser.ts') =>
 
 /** The YAML parser blocks the process for about a second a megabyte. */
 const MAX_YAML_LENGTH = 131_072
+const YAML_REMEDY =
+  'Correct the YAML. If init accepts it, rewrite what a YAML linter rejects, or skip the root with --exclude.'
 
 /** Clients have the same limit. */
 const MAX_RANGE_LENGTH = 1_024
@@ -51,7 +54,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   format,
   join: (separator, ...lists) =>
     joinHclStringsWithinLimit(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
-  jsondecode: (text) => decode(asHclString(text), JSON.parse),
+  jsondecode: (text) => decodeJson(asHclString(text)),
   jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asHclObject(object).keys()].sort(),
   length,
@@ -206,17 +209,20 @@ function decodeYaml(text: string): HclValue {
   const { parseYaml } = yamlParser()
   // A few lines of aliases can describe billions of values.
   const onCopy = (size: number) => spendHclEvaluationSteps(size / VALUES_PER_STEP)
-  return decode(text, (yaml) => parseYaml(yaml, onCopy))
+  let data: unknown
+  try {
+    data = parseYaml(text, onCopy)
+  } catch (error) {
+    if (error instanceof HclNotConstantError) throw error
+    // Clients have another parser, which may accept the text, so `try` must not hide this.
+    throw new HclNotConstantError('yamldecode() cannot parse its text', YAML_REMEDY)
+  }
+  return data === undefined ? fail('the YAML text has no document, or several') : jsonToHclValue(data)
 }
 
-function decode(text: string, parse: (text: string) => unknown): HclValue {
-  try {
-    return jsonToHclValue(parse(text))
-  } catch (error) {
-    // Clients do not have our limits, so `try` must not hide them.
-    if (error instanceof HclNotConstantError) throw error
-    return fail('a JSON or YAML text is invalid')
-  }
+function decodeJson(text: string): HclValue {
+  const data: unknown = tryOrUndefined(() => JSON.parse(text))
+  return data === undefined ? fail('the JSON text is invalid') : jsonToHclValue(data)
 }
 
 function fail(reason: string): never {

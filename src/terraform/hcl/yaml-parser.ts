@@ -1,5 +1,16 @@
 // A file of its own in the bundle, which `functions.ts` loads on first use.
-import { Composer, isAlias, isMap, isScalar, isSeq, Lexer, Parser, type YAMLError, type YAMLMap } from 'yaml'
+import {
+  Composer,
+  type Document,
+  isAlias,
+  isMap,
+  isScalar,
+  isSeq,
+  Lexer,
+  Parser,
+  type YAMLError,
+  type YAMLMap,
+} from 'yaml'
 
 /** Clients accept repeated keys and the booleans of YAML 1.1, whichever version a document states. */
 const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
@@ -19,15 +30,17 @@ const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
 /**
  * Parses YAML as `yamldecode` does, into the kinds of values that JSON has. `onCopy` gets the number of values
  * that each alias or merge repeats, and can throw to limit the work.
- * @throws Error unless the text is one valid document; any error of `onCopy`
+ * Returns undefined if the text has no document or several, which clients certainly reject.
+ * @throws Error if the text cannot be parsed, although clients may accept it; any error of `onCopy`
  */
 export function parseYaml(text: string, onCopy: (size: number) => void): unknown {
   const parser = new Parser()
   const tokens = [...createLenientLexer().lex(text)].flatMap((source) => [...parser.next(source)])
   const [document, ...others] = new Composer(OPTIONS).compose([...tokens, ...parser.end()])
-  if (document === undefined || others.length > 0) throw new Error('expected one YAML document')
+  if (document === undefined) return undefined
   const error = document.errors.find(isErrorInClients)
   if (error !== undefined) throw error
+  if (others.some(isDocumentInClients)) return undefined
   return new NodeConverter(onCopy).convert(document.contents)
 }
 
@@ -53,6 +66,12 @@ function createLenientLexer(): Lexer {
 /** Clients need no space before a comment that follows a quote or a bracket. */
 function isErrorInClients({ message }: YAMLError): boolean {
   return !message.startsWith('Comments must be separated')
+}
+
+/** The library starts an empty document at each repeated `...`, which clients skip. */
+function isDocumentInClients({ directives, contents }: Document.Parsed): boolean {
+  const isEmpty = contents === null || contents.range[0] === contents.range[1]
+  return directives.docStart === true || !isEmpty
 }
 
 /** The library's own conversion takes quadratic time for many aliases, and merges keys in another order. */

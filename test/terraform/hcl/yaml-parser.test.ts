@@ -32,8 +32,19 @@ const TEXTS: readonly (readonly [string, string, unknown])[] = [
     `- &a { b: 1 }\n${`- <<: *a # ${'x'.repeat(100)}\n`.repeat(1_000)}`,
     Array(1_001).fill({ b: 1 }),
   ],
-  ['no document', '# nothing\n', REJECTED],
+  ['a repeated end of the document', 'a: 1\n...\n...\n# b\n...\n', { a: 1 }],
+  ['an empty document', '---\n', null],
+  ['an empty text', '', REJECTED],
+  ['only comments', '# nothing\n', REJECTED],
   ['two documents', 'a: 1\n---\nb: 2', REJECTED],
+  ['a second document that is empty', 'a: 1\n---\n', REJECTED],
+  ['a second document without a start', 'a: 1\n...\nb: 2', REJECTED],
+]
+
+/** Texts that the mirror cannot parse, and their values in clients. */
+const UNPARSED: typeof TEXTS = [
+  ['an escaped single quote', 'a: "b\\\'"', { a: "b'" }],
+  ['a lone dash in brackets', 'a: [-]', { a: ['-'] }],
   ['an open bracket', 'a: [1,\nb: 2', REJECTED],
   ['an open quote', 'a: "b\nc: 2', REJECTED],
   ['the end of a document in brackets', 'a: [1,\n---\n2]', REJECTED],
@@ -54,17 +65,37 @@ describe('yamldecode', () => {
     expect(listRemoteModuleCalls(needs).map((json) => JSON.parse(json))).toEqual([value])
   })
 
+  it.each<(typeof TEXTS)[number]>([...UNPARSED, ['deep nesting', '['.repeat(5_000) + ']'.repeat(5_000), []]])(
+    'reports %s as not covered, even inside try()',
+    async (_, text) => {
+      const needs = await scanYaml(text)
+      expect(needs.problems).toMatchObject([{ kind: 'unknown', remedy: expect.stringContaining('YAML') }])
+      expect(listRemoteModuleCalls(needs)).toEqual([])
+    },
+  )
+
+  it.each([
+    ['can(yamldecode("[1"))', []],
+    ['can(yamldecode(file("missing.yaml")))', ['false']],
+    ['can(jsondecode("[1"))', ['false']],
+  ])('%s has a value only if clients certainly agree', async (test, calls) => {
+    const unit = `terraform {\n  source = "tfr:///a/b/c?version=#{${test}}"\n}\n`
+    const needs = await scanRequirements({ 'terragrunt.hcl': unit })
+    expect(needs.calls.map(({ version }) => version)).toEqual(calls)
+  })
+
   it.runIf(hasPrograms('terraform')).each(sampleClients())(
     'gives the same values in the real $name',
     async ({ program }) => {
       await using client = await createWorkspace({ providers: {}, cliConfig: '', program })
+      const all = [...TEXTS, ...UNPARSED]
       const values = `[for text in jsondecode(file("texts.json")) : try(yamldecode(text), "${REJECTED}")]`
-      await writeFile(join(client.dir, 'texts.json'), JSON.stringify(TEXTS.map(([, text]) => text)))
+      await writeFile(join(client.dir, 'texts.json'), JSON.stringify(all.map(([, text]) => text)))
       await writeFile(join(client.dir, 'values.tf'), `output "all" {\n  value = ${values}\n}\n`)
       const applied = await client.run(['apply', '-auto-approve'])
       expect(applied.code, applied.output).toBe(0)
       const { stdout } = await client.run(['output', '-json', 'all'])
-      expect(JSON.parse(stdout)).toEqual(TEXTS.map(([, , value]) => value))
+      expect(JSON.parse(stdout)).toEqual(all.map(([, , value]) => value))
     },
   )
 
