@@ -28,9 +28,11 @@ export function withWantedListRecording(
       const isReported =
         constraint !== undefined && (isNotFoundAtOriginError(error) || error.code.startsWith('UPSTREAM_'))
       if (!isRejected && !isReported) return
+      const isModuleDownload = module !== undefined && version !== undefined && constraint === undefined
       wanted.add(caller.view, {
         address: repository === undefined ? name : `git::https://${name}`,
         version: constraint ?? version,
+        ...(isModuleDownload && { isLiteral: true }),
         platform,
         directory,
         caller: fields.caller ?? client,

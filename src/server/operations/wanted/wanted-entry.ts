@@ -18,6 +18,8 @@ export const WantedListEntry = z.object({
   version: z.string(),
   /** True if only the version list was requested, so the version is a guess. */
   isVague: z.boolean(),
+  /** True if exactly this version of a module was requested for download, so no other build of it will do. */
+  isLiteral: z.boolean().optional(),
   platform: z.string().optional(),
   /** The called directory of a module or repository, unless it is the top. */
   directory: z.string().optional(),
@@ -46,10 +48,11 @@ export function getWantedEntryKey({
   platform,
   directory,
   isVague,
+  isLiteral = false,
   caller,
   project,
 }: WantedListEntry): string {
-  return JSON.stringify([address, version, platform, directory, isVague, caller, project])
+  return JSON.stringify([address, version, platform, directory, isVague, isLiteral, caller, project])
 }
 
 /**

@@ -217,6 +217,21 @@ test('a sealed mirror suggests a cached module that differs only in letter case'
   expect(await explain('2.0.0')).not.toContain('Acme')
 })
 
+test('a download stays on the wanted list until its own build arrives, but any build satisfies a constraint', async () => {
+  const module = `${SHARED_REGISTRY_HOST}/acme/builds/aws`
+  publishModuleFiles(origin, 'acme/builds/aws', '1.0.0+a', { 'main.tf': '# a' })
+  await using mirror = await start({ mode: 'sealed' })
+  for (const version of ['1.0.0+a', '1.0.0+b', '1.0.0'])
+    await mirror.request(`/v1/modules/${module}/${encodeURIComponent(version)}/download`)
+  for (const version of ['1.0.0+b', '1.0.0+c']) await report(mirror, module, version)
+  expect(await listLines(mirror)).toHaveLength(4)
+  await mirror.stop()
+  const config = { admin: { listen: { port: 0 } } }
+  await using online = await startMirror({ origin, directory: mirror.directory, config })
+  await captureCommandOutput(online, 'warm', module)
+  expect(await listLines(online)).toEqual([`module ${module} 1.0.0`, `module ${module} 1.0.0+b`])
+})
+
 test('if all versions are too new, the explanation names the required version', async () => {
   await using mirror = await start({ policy: { minimumAge: '3d' } })
   expect((await report(mirror, WIDGET, '1.1.0')).json().error).toContain('widget 1.1.0 is too new')
