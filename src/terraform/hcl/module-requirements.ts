@@ -57,6 +57,8 @@ export interface EvaluatedModuleCall {
   readonly from: SourceDirectory
   readonly source: string
   readonly version?: string | undefined
+  /** As in `RemoteModuleCall`. */
+  readonly isVersionLiteral?: boolean
   readonly origin: RequirementLocation
   /** Terragrunt adds module files to this source, which therefore needs none of its own. */
   readonly receivesModuleFiles?: boolean | undefined
@@ -234,7 +236,7 @@ export async function scanModuleCall(
 
 /** Follows a local source immediately, and records a remote source to be fetched later. */
 export async function followModuleCall(
-  { from, source, version, origin, receivesModuleFiles }: EvaluatedModuleCall,
+  { from, source, version, isVersionLiteral, origin, receivesModuleFiles }: EvaluatedModuleCall,
   scan: RequirementScan,
   follow: CalledModuleScanner,
   { root = from.path, chain = [] }: Omit<ModuleCallContext, 'inputs'> = {},
@@ -247,6 +249,7 @@ export async function followModuleCall(
       ...(scan.key && { key: scan.key }),
       source: remote,
       version,
+      ...(isVersionLiteral && { isVersionLiteral }),
       follow: async (to, inner) => void (await follow(to, inner, {})),
     })
   if (!tryCountModuleCall(scan, origin)) return

@@ -23,6 +23,8 @@ export interface RequirementLocation extends FileAndLine {
   readonly isLocked?: boolean
   /** The item is probably not needed. It is fetched just in case, and a failure is only a warning. */
   readonly isExtra?: boolean
+  /** The item is needed only if this second client is in use too, which the request does not say. */
+  readonly guessedClient?: TerraformOrTofu
 }
 
 /**
@@ -54,6 +56,8 @@ export interface RemoteModuleCall extends RequirementLocation {
   /** As in a module block, evaluated. */
   readonly source: string
   readonly version: string | undefined
+  /** `version` is not a constraint. Terragrunt downloads exactly that version, and no other build of it. */
+  readonly isVersionLiteral?: boolean
   /** The dotted path of module blocks that lead here, as in `modules.json`. Set only if the scan has a `key`. */
   readonly key?: string
   /** Reads the called directory of the fetched package, with the arguments of this call. */
@@ -105,6 +109,8 @@ export interface RequirementScan {
   readonly optional: boolean
   /** As in `RequirementLocation`, for everything that this root needs. */
   readonly isExtra?: boolean
+  /** `client` is the second client of this root, and the request names neither. */
+  readonly isGuess?: boolean
   /** The key of the module that is being read, which is empty for the root. Set it to get the keys of calls. */
   readonly key?: string | undefined
   /** Counts the module calls of this root, because nested calls multiply. */
@@ -148,7 +154,13 @@ export function createRequirementLocation(
   scan: RequirementScan,
 ): RequirementLocation {
   const optional = scan.optional || tree.files.isOptional?.(path) === true
-  return { file: tree.describe(path), line, optional, ...(scan.isExtra && { isExtra: true }) }
+  return {
+    file: tree.describe(path),
+    line,
+    optional,
+    ...(scan.isExtra && { isExtra: true }),
+    ...(scan.isGuess && { guessedClient: scan.client }),
+  }
 }
 
 /** @throws `error` if it is not a `HclFileError` */

@@ -4,16 +4,23 @@ import type { RemoteModuleCall } from '../../../terraform/hcl/requirement-scan.t
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseModuleSource, parseRegistrySource } from '../../../terraform/protocol/module-source.ts'
 import { parseRepositoryModuleCall } from '../../../terraform/protocol/repository-address.ts'
+import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from './requested-version.ts'
+
+const NOT_A_LITERAL: JobItemFailure = {
+  outcome: 'notPublished',
+  reason: 'Terragrunt needs one exact version after ?version=, with %2B for a plus sign',
+  code: 'VERSION_NOT_FOUND',
+}
 
 /**
  * Returns the module or repository that a call names, or why this mirror cannot serve it. `registry` is the default
  * host.
  */
 export function resolveModuleCallTarget(
-  { source, version }: Pick<RemoteModuleCall, 'source' | 'version'>,
+  { source, version, isVersionLiteral }: Pick<RemoteModuleCall, 'source' | 'version' | 'isVersionLiteral'>,
   registry: Hostname,
 ): ModuleToWarm | RepositoryToWarm | JobItemFailure {
   try {
@@ -27,8 +34,11 @@ export function resolveModuleCallTarget(
         `${parsed.kind === 'git' ? 'a git repository' : 'an archive at a URL'}, which clients fetch themselves`,
       )
     }
-    const wanted = version === undefined ? LATEST_STABLE_VERSION : parseVersionConstraintToWarm(version, 'module')
-    return { address: parsed.address, subfolder: parsed.subfolder, wanted }
+    const module = { address: parsed.address, subfolder: parsed.subfolder }
+    if (version === undefined) return { ...module, wanted: LATEST_STABLE_VERSION }
+    if (!isVersionLiteral) return { ...module, wanted: parseVersionConstraintToWarm(version, 'module') }
+    if (parseModuleVersion(version) === undefined) return NOT_A_LITERAL
+    return { ...module, wanted: { ...parseVersionConstraintToWarm(version, 'module'), literal: 'required' } }
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return createNotMirroredFailure(error.message)

@@ -9,6 +9,7 @@ import type { TerraformOrTofu } from '../../../terraform/protocol/client-configu
 import type { JobItemResult, ReadonlyUncoveredDependency, ReadonlyWarmCoverage } from '../jobs/job.ts'
 import type { JobItemFailure } from './outcomes.ts'
 import type { ParsedWarmRequest, WarmCoverageGap } from './parsed-warm-request.ts'
+import { GUESSED_CLIENT_REMEDIES, ToleratedWarmFailures } from './tolerated-failures.ts'
 
 /** The source location of items that the request names directly. */
 export const NO_WARM_REQUIREMENT_LOCATION: RequirementLocation = { file: '', line: 0, optional: false }
@@ -43,8 +44,8 @@ export function pickWarmItemLocationToReport(
   later: RequirementLocation,
 ): RequirementLocation {
   if (earlier === undefined) return later
-  const weakness = ({ isUnused, isExtra, optional }: RequirementLocation) =>
-    Number(optional) + (isUnused ? 2 : 0) + (isExtra ? 4 : 0)
+  const weakness = ({ guessedClient, isUnused, isExtra, optional }: RequirementLocation) =>
+    Number(optional) + (guessedClient ? 2 : 0) + (isUnused ? 4 : 0) + (isExtra ? 8 : 0)
   const [stronger, weaker] = weakness(later) < weakness(earlier) ? [later, earlier] : [earlier, later]
   // Units are optional below a parent that has .tf files, so the parent decides the exit code for what they share.
   return weaker.isExtra && !weaker.optional ? { ...stronger, optional: false } : stronger
@@ -149,15 +150,18 @@ export class WarmCoverageTracker {
   report(failures: ReadonlyMap<string, JobItemResult>): ReadonlyWarmCoverage {
     let optionalFailures = 0
     let notMirrored = 0
+    const tolerated = new ToleratedWarmFailures(this.#origins.keys())
     for (const [item, result] of failures) {
       const origin = this.#origins.get(item) ?? NO_WARM_REQUIREMENT_LOCATION
       const isHarmless = origin.isUnused && result.outcome === 'notPublished'
+      const remedy = tolerated.findRemedy(item, origin, result)
       // An outage says nothing about whether the item is needed.
-      const isExtra = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
+      const isUnneeded = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
+      const isExtra = isUnneeded || remedy !== undefined
       if (origin.optional || isHarmless || isExtra) optionalFailures += 1
       else if (result.code === 'MODULE_SOURCE_REFUSED') notMirrored += 1
       if (origin.file !== NO_WARM_REQUIREMENT_LOCATION.file && !isHarmless)
-        this.#addFailure(item, { ...origin, isExtra }, result)
+        this.#addFailure(item, { ...origin, isExtra }, result, remedy)
     }
     const gaps = sortByLocation(this.#gaps.values())
     const withoutRef = sortByLocation(this.#withoutRef.values()).slice(0, MAX_LISTED)
@@ -180,15 +184,25 @@ export class WarmCoverageTracker {
 
   #addFailure(
     item: string,
-    { file, line, isExtra, isLocked }: RequirementLocation,
-    { outcome, reason = outcome, code = '' }: JobItemResult,
+    origin: RequirementLocation,
+    result: JobItemResult,
+    remedy = suggestRemedy(origin, result),
   ): void {
-    const fix = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
-    // Clients ignore an entry that nothing needs, but only they can tell, because they also read the state.
-    const mayBeUnusedEntry = isLocked && (outcome === 'notPublished' || outcome === 'refused')
-    const remedy = mayBeUnusedEntry ? `${fix} ${TIDY_LOCK_FILE}` : fix
+    const { file, line, isExtra } = origin
+    const { outcome, reason = outcome, code = '' } = result
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy, isExtra })
   }
+}
+
+function suggestRemedy(
+  { isLocked, guessedClient }: RequirementLocation,
+  { outcome, code = '' }: JobItemResult,
+): string {
+  const remedies = [FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY]
+  // Clients ignore an entry that nothing needs, but only they can tell, because they also read the state.
+  if (isLocked && (outcome === 'notPublished' || outcome === 'refused')) remedies.push(TIDY_LOCK_FILE)
+  if (guessedClient !== undefined) remedies.push(GUESSED_CLIENT_REMEDIES[guessedClient])
+  return remedies.join(' ')
 }
 
 function sortByLocation<T extends Pick<ReadonlyUncoveredDependency, 'file' | 'line'>>(entries: Iterable<T>): T[] {

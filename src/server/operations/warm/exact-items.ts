@@ -24,7 +24,7 @@ function* listExactRequirements(
   request: ParsedWarmRequest,
 ): Generator<string> {
   const { platforms, namesClients } = request
-  const providers = new CallTreeProviders(client, true)
+  const providers = new CallTreeProviders(client, { isRoot: true, follows: request.followModules })
   providers.add(requirements)
   for (const lock of providers.locked({ isClientCertain: namesClients })) yield* namePackages(lock, platforms)
   for (const { address, wanted } of providers.unlocked())

@@ -8,14 +8,16 @@ import {
 import type { ParsedWarmRequest, ProviderToWarm } from './parsed-warm-request.ts'
 import { intersectVersionConstraintsToWarm } from './requested-version.ts'
 
-/** Adds the programs that version files pin. They are best effort, because the configuration works without them. */
+/**
+ * Adds the programs that version files pin. A file that cannot be read is only a warning, because the configuration
+ * works without it. With `isExtra`, so is every failure of these programs.
+ */
 export function addProgramsFromVersionFiles(
   request: ParsedWarmRequest,
   files: Readonly<Record<string, string>>,
   isExtra: boolean,
 ): ParsedWarmRequest {
   const providers: ProviderToWarm[] = [...request.providers]
-  const notCovered = [...request.notCovered]
   const unread = [...request.unreadVersionFiles]
   for (const [file, content] of Object.entries(files)) {
     const pins = parseVersionPinFile(file, content)
@@ -26,7 +28,7 @@ export function addProgramsFromVersionFiles(
       if (constraint === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`
         const reason = `${program.name}: ${describeInvalidVersionPin(text)}`
-        notCovered.push({ file, ...(line > 0 && { line }), reason, remedy, isExtra })
+        unread.push({ file, ...(line > 0 && { line }), reason, remedy })
         continue
       }
       providers.push({
@@ -37,7 +39,6 @@ export function addProgramsFromVersionFiles(
       })
     }
   }
-  // A file of mise is only a warning, because it often pins none of these programs.
-  for (const gap of unread) notCovered.push({ ...gap, isExtra: isExtra || gap.file.endsWith('.toml') })
-  return { ...request, providers, notCovered }
+  const warnings = unread.map((gap) => ({ ...gap, isExtra: true }))
+  return { ...request, providers, notCovered: [...request.notCovered, ...warnings] }
 }

@@ -15,6 +15,11 @@ export interface VersionConstraintToWarm {
   /** For people: `~> 5.0`, or `latest`. */
   readonly text: string
   readonly constraint: VersionConstraint
+  /**
+   * Whether an exact version means that very build of a module. Without this, `1.2.3+b` stands for the first listed
+   * build of 1.2.3, as in a module block.
+   */
+  readonly literal?: 'required' | 'preferred'
 }
 
 /** The newest version that is not a pre-release. */

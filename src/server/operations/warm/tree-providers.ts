@@ -30,15 +30,20 @@ export class CallTreeProviders {
     string,
     { address: ProviderAddress; constraints: Set<string>; origin: RequirementLocation }
   >()
+  readonly #follows: boolean
   #isLockFileOnly = false
+  #hasUnreadModules = false
 
-  constructor(client: TerraformOrTofu, isRoot: boolean) {
+  /** `follows`: whether the requirements of remote modules will be added too. */
+  constructor(client: TerraformOrTofu, { isRoot, follows }: { isRoot: boolean; follows: boolean }) {
     this.#client = client
     this.isRoot = isRoot
+    this.#follows = follows
   }
 
   /** Adds the requirements of directories that are always used together. */
-  add({ providers, locked, isLockFileOnly = false }: InitRequirements): void {
+  add({ providers, locked, calls, isLockFileOnly = false }: InitRequirements): void {
+    this.#hasUnreadModules ||= !this.#follows && calls.length > 0
     this.#isLockFileOnly ||= isLockFileOnly
     this.#written.push(...locked)
     for (const [name, group] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
@@ -58,20 +63,35 @@ export class CallTreeProviders {
 
   /**
    * The lock file entries that the client may install. Entries that no module requires count too, because the state may
-   * need them. With `isClientCertain`, such entries are left out if they are from the other client's registry.
+   * need them. With `isClientCertain`, such entries are left out if they are from the other client's registry, unless a
+   * module that was not read may require them.
    */
   locked({ isClientCertain = false } = {}): LockFileEntryWithLocation[] {
-    const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
-    const isOwn = ({ hostname }: ProviderAddress) =>
-      (findClientByDefaultRegistry(hostname) ?? this.#client) === this.#client
     const written = this.#written.flatMap((lock) => {
-      if (!isClientCertain || isOwn(lock.address) || isRequired(lock.address)) return lock
-      return this.#isLockFileOnly ? { ...lock, optional: true, isExtra: true } : []
+      if (!isClientCertain || !this.#isForOtherClient(lock)) return lock
+      if (this.#isLockFileOnly) return { ...lock, optional: true, isExtra: true }
+      return this.#hasUnreadModules ? { ...lock, isExtra: true } : []
     })
-    const carried = (this.#client === 'tofu' ? deriveOpenTofuLockEntries(this.#written) : []).filter(
-      ({ address }) => isRequired(address) || !isRequired({ ...address, hostname: DEFAULT_REGISTRIES.terraform }),
-    )
-    return [...written, ...carried.map((lock) => (isRequired(lock.address) ? lock : { ...lock, isUnused: true }))]
+    const carried = (this.#client === 'tofu' ? deriveOpenTofuLockEntries(this.#written) : []).flatMap((lock) => {
+      if (this.#isRequired(lock.address)) return lock
+      const isRequiredAsWritten = this.#isRequired({ ...lock.address, hostname: DEFAULT_REGISTRIES.terraform })
+      return isRequiredAsWritten && !this.#hasUnreadModules ? [] : { ...lock, isUnused: true }
+    })
+    return [...written, ...carried]
+  }
+
+  /**
+   * The entries of the other client's lock file that only a module which was not read can require. This client ignores
+   * them, and chooses a version from its own registry by constraints that are not known.
+   */
+  listIgnoredLocks(): LockFileEntryWithLocation[] {
+    const isOwnFile = this.#written.some(({ address }) => address.hostname === DEFAULT_REGISTRIES[this.#client])
+    if (isOwnFile || !this.#hasUnreadModules) return []
+    const locked = new Set(this.locked().map(({ address }) => formatProviderAddress(address)))
+    return this.#written.filter((lock) => {
+      const own = { ...lock.address, hostname: DEFAULT_REGISTRIES[this.#client] }
+      return this.#isForOtherClient(lock) && !this.#isRequired(own) && !locked.has(formatProviderAddress(own))
+    })
   }
 
   /** The entries of the lock file for required providers, and whether each satisfies the constraints. */
@@ -104,5 +124,15 @@ export class CallTreeProviders {
       )
       return isLocked ? [] : [{ address, wanted, origin }]
     })
+  }
+
+  #isRequired(address: ProviderAddress): boolean {
+    return this.#required.has(formatProviderAddress(address))
+  }
+
+  /** True if the entry is from the other client's registry, and no module that was read names that registry for it. */
+  #isForOtherClient({ address }: LockFileEntryWithLocation): boolean {
+    const owner = findClientByDefaultRegistry(address.hostname) ?? this.#client
+    return owner !== this.#client && !this.#isRequired(address)
   }
 }

@@ -59,6 +59,7 @@ class WarmWalk {
     const walker = new ModuleCallWalker(this.#parts, { work: this.#work, follows: followModules, needsLfs })
     const walked = await walker.walk(trees)
     this.#reportOutdatedLocks(walked)
+    this.#reportIgnoredLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) =>
       this.#addPackages({ ...lock, platforms, origin: { ...lock, isLocked: true } }, lock),
@@ -86,6 +87,14 @@ class WarmWalk {
           isExtra: group.every(({ lock }) => lock.isExtra),
         })
       }
+    }
+  }
+
+  #reportIgnoredLocks(trees: readonly CallTreeProviders[]): void {
+    for (const { address, file, line, isExtra, guessedClient } of trees.flatMap((tree) => tree.listIgnoredLocks())) {
+      const reason = `the entry for ${formatProviderAddress(address)} is from the other client's registry, so the version that init chooses depends on modules that were not read`
+      const remedy = 'Warm without --no-follow-modules, or run init to update the lock file.'
+      this.#work.coverage.add({ file, line, reason, remedy, isExtra: isExtra || guessedClient !== undefined })
     }
   }
 

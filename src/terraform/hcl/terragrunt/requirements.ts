@@ -185,8 +185,10 @@ export async function followTerragruntSource(
 ): Promise<void> {
   const [, host, address, query] = /^tfr:\/\/([^/]*)\/([^?]*)\??(.*)$/s.exec(call.source) ?? []
   if (address !== undefined) {
-    const version = new URLSearchParams(query).get('version') ?? call.version
-    const at = (registry: string) => ({ ...call, source: `${registry}/${address.replace(/\/+\.?$/, '')}`, version })
+    // Only the `version` attribute beside the source can be a constraint.
+    const literal = new URLSearchParams(query).get('version')
+    const versioned = literal === null ? call : { ...call, version: literal, isVersionLiteral: true }
+    const at = (registry: string) => ({ ...versioned, source: `${registry}/${address.replace(/\/+\.?$/, '')}` })
     // A user name in the host may be a token, and such a source is rejected anyway.
     if (host && !host.includes('@')) {
       const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`

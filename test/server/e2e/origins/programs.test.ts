@@ -279,7 +279,7 @@ describe('operator commands for programs', () => {
       'live/app/.tool-versions': 'nodejs 24.0.0\nterragrunt 1.0.6\nterraform 0.0.1\n',
     })
     const args = ['warm', join(repository, 'live'), '--platform', CURRENT_PLATFORM]
-    const { code, stdout } = await operate(mirror, ...args)
+    const { code, stdout } = await operate(mirror, ...args, '--strict')
     expect(code).toBe(0)
     for (const text of [
       `${TERRAFORM} 1.5.7 ${CURRENT_PLATFORM}`,
@@ -297,20 +297,46 @@ describe('operator commands for programs', () => {
     expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
   })
 
-  test('warm names each version file that it cannot read, but only if the mirror serves programs', async () => {
+  test('warm warns of each version file that it cannot read, but only if the mirror serves programs', async () => {
     const files = { '.git/HEAD': '', 'main.tf': '# empty' }
     const invalid = await laptop.project({ ...files, 'mise.toml': 'TOKEN = "a-secret', '.miserc.toml': 'env = [' })
     const warned = await operate(mirror, 'warm', invalid, '--strict')
     const output = warned.stdout + warned.stderr
     expect(warned.code).toBe(0)
-    for (const name of ['mise.toml', '.miserc.toml'])
-      expect(output).toContain(`${name}: not read: it is not valid TOML`)
+    expect(output).toMatch(/\.miserc\.toml: not read: it is not valid TOML.* mise\.toml/s)
     expect(output).not.toContain('a-secret')
     const binary = await laptop.project({ ...files, '.terraform-version': '1\0' })
-    const failed = await operate(mirror, 'warm', binary, '--strict')
-    expect([failed.code, failed.stdout]).toEqual([1, expect.stringContaining('.terraform-version: not read')])
+    const unread = await operate(mirror, 'warm', binary, '--strict')
+    expect([unread.code, unread.stdout]).toEqual([0, expect.stringContaining('.terraform-version: not read')])
     await using without = await startMirror({ origin })
     expect(await operate(without, 'warm', binary, '--strict')).toMatchObject({ code: 0 })
+  })
+
+  test('a pinned release that the mirror can never serve is a warning, but an outage or a lost signature fails', async () => {
+    await using own = await startReleaseSite()
+    own.files.delete((await own.publish('terragrunt', '0.97.0')).signature)
+    own.files.delete((await own.publish('terragrunt', '0.98.0')).signature)
+    own.files.delete((await own.publish('terraform', '0.15.5')).signature)
+    own.files.set((await own.publish('terraform', '1.0.0')).sums, 503)
+    await own.publish('terraform', '1.1.0', { platforms: ['plan9_amd64'] })
+    await using online = await start({ programs: own.programs })
+    await using sealed = await start({ mode: 'sealed', programs: {} })
+    for (const [at, pin, isWarning] of [
+      [online, 'terraform 9.9.9', true],
+      [online, 'terraform 1.1.0', true],
+      [online, 'terragrunt 0.97.0', true],
+      [sealed, 'terraform 1.0.0', true],
+      [online, 'terraform 1.0.0', false],
+      [online, 'terraform 0.15.5', false],
+      [online, 'terragrunt 0.98.0', false],
+    ] as const) {
+      const body = { configuration: { 'main.tf': '', '.tool-versions': pin } }
+      for (const query of ['strict=true', 'strict=true&dryRun=true']) {
+        const { status, json } = await requestAdmin(at, `/warm?${query}`, { method: 'POST', body })
+        expect(status < 300, `${pin} ${query}`).toBe(isWarning)
+        expect(json.coverage[isWarning ? 'warnings' : 'notCovered']).toMatchObject([{ file: '.tool-versions' }])
+      }
+    }
   })
 
   test('a sealed mirror imports a program only if its own trusted keys verify the signature', async () => {

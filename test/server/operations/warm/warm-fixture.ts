@@ -101,9 +101,9 @@ export class InMemoryModuleRegistry implements ModuleUpstream {
   readonly requests: string[] = []
   readonly #modules = new Map<string, Map<string, Record<string, string>>>()
 
-  /** `module` is an address without the host, such as `acme/net/aws`. */
+  /** `module` is a full address, or `acme/net/aws` for the default test host. */
   publish(module: string, version: string, files: Record<string, string>): void {
-    const name = `${HOST}/${module}`
+    const name = module.split('/').length === 3 ? `${HOST}/${module}` : module
     const versions = this.#modules.get(name) ?? new Map()
     this.#modules.set(name, versions.set(version, files))
   }
