@@ -94,10 +94,10 @@ test('an item that is evicted before the pin fails the command, which names the 
   expect(await getSet()).toMatchObject({ items: [expect.stringContaining(slow)], incomplete: expect.any(String) })
 })
 
-test('the command exits with 2 if every item fails, and the set keeps its items', async () => {
+test('the command exits with 1 if every item fails, and the set keeps its items', async () => {
   await putSet('prod', OLD_ITEM)
   expect(await warm(`${REGISTRY_HOST}/acme/missing`)).toMatchObject({
-    code: 2,
+    code: 1,
     stderr: expect.stringContaining('the job cached nothing, so there is nothing to pin'),
   })
   expect(await getSet()).toMatchObject({ items: [OLD_ITEM], incomplete: expect.any(String) })

@@ -16,7 +16,6 @@ const UNKNOWN = call('var.source')
 const UNPUBLISHED = call('"registry.example.test/acme/nothing/aws"')
 const LARGE = '#'.repeat(1_000_001)
 
-/** Scripts that warm and then export rely on these exit codes, which are the same as in the second release. */
 test.each<[string, number, HclFilesByPath]>([
   ['an unknown source', 1, { 'main.tf': UNKNOWN }],
   ['an unknown version', 1, { 'main.tf': call('"a/b/c"', 'version = var.version') }],
@@ -33,9 +32,10 @@ test.each<[string, number, HclFilesByPath]>([
   ['an unknown source of a unit', 0, { 'a/terragrunt.hcl': unit('run_cmd("x")'), 'm/main.tf': '' }],
   ['an unknown source in a registry module', 0, { 'main.tf': call('"registry.example.test/acme/net/aws"') }],
   ['a cycle of module calls', 0, { 'main.tf': call('"./m"'), 'm/main.tf': call('"../"') }],
-])('warm reports %s, and exits with %i without --strict', async (_, code, files) => {
+])('warm fails over %s, and exits with %i with --no-strict', async (_, code, files) => {
   const job = await warm(files)
-  expect([getJobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
+  expect([getJobExitCode(job), job.coverage?.notCoveredCount]).toEqual([1, 1])
+  expect(getJobExitCode({ ...job, strict: false })).toBe(code)
 })
 
 const WIDGET = 'registry.example.test/acme/widget'
@@ -107,5 +107,5 @@ async function warm(files: HclFilesByPath, parts = createWarmFixture()): Promise
   for (const version of ['1.0.0', '1.1.0']) await parts.providersUpstream.publish('acme/widget', version)
   const lists = { args: [tempDir.path], module: [], lockFile: [], fromFile: [], platform: [] }
   const request = await buildWarmRequest({ ...lists, for: ['terraform'], followModules: true, dryRun: false })
-  return Job.parse((await runWarmJob(parts, request)).job)
+  return Job.parse((await runWarmJob(parts, { ...request, strict: true })).job)
 }

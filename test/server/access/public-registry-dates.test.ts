@@ -127,11 +127,11 @@ test.each([404, 405, 501])(
   },
 )
 
-test('a warm says that clients cannot install a version whose date is blocked', async () => {
+test('a warm fails if clients cannot install a version because its date is blocked', async () => {
   blockDates({ status: 403 })
   await using mirror = await start({ policy })
-  const { stdout, stderr } = await runAdminCommand(mirror, 'warm', `${TERRAFORM}/acme/net/aws@1.0.0`)
-  expect(stdout + stderr).toMatch(/cannot be installed under a minimum age yet.*403/)
+  const { code, stdout } = await runAdminCommand(mirror, 'warm', `${TERRAFORM}/acme/net/aws@1.0.0`)
+  expect([code, stdout]).toEqual([1, expect.stringMatching(/not covered: 1\n.*under a minimum age yet.*403/)])
   expect(await install(mirror)).toEqual(OUTAGE)
 })
 

@@ -384,7 +384,7 @@ describe('the audit log', () => {
       client: '127.0.0.1',
       action: 'warm',
       target: expect.any(String),
-      options: { followModules: true },
+      options: { followModules: true, strict: true },
       result: 'done',
       requestId: warmed.headers['x-request-id'],
     })

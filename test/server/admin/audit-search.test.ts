@@ -215,6 +215,11 @@ test.each<[Partial<AuditLogLine>, string]>([
   [{ action: 'verifyEnded', target: 'everything', job: 'j1' }, 'Finished verifying everything ([job j1])'],
   [{ action: 'clearWanted', target: 'wanted: a/b 1.0.0' }, 'Cleared a/b 1.0.0 from the wanted list'],
   [{ action: 'warm', target: '1 providers, 2 modules: job j1' }, 'Started warming 1 provider, 2 modules ([job j1])'],
+  [{ action: 'warm', target: '1 modules', options: { strict: true, force: false } }, 'Started warming 1 module'],
+  [
+    { action: 'warm', target: '1 modules', options: { strict: false } },
+    'Started warming 1 module, accepting a partial result',
+  ],
   [{ action: 'pin', target: 'infra: at the end of job j1' }, 'Asked to update the set [infra] ([job j1])'],
   [
     { action: 'export', target: '1 items with scope=fleet&prefix=&pins=infra' },

@@ -143,14 +143,10 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     ['every provider exists', lockOf('alpha'), 'wait=true', [], 0],
     ['a provider is missing', lockOf('alpha', 'none'), 'wait=true', [], 1],
     ['a dry run finds a missing provider', lockOf('none'), 'wait=true&dryRun=true', ['--dry-run'], 1],
-    ['something is not covered', lockOf('alpha'), 'wait=true&client=tofu', ['--for', 'tofu'], 0],
-    [
-      'something is not covered in strict mode',
-      lockOf('alpha'),
-      'strict=true&client=tofu',
-      ['--for', 'tofu', '--strict'],
-      1,
-    ],
+    ['something is not covered', lockOf('alpha'), 'wait=true&client=tofu', ['--for', 'tofu'], 1],
+    ['strict is named', lockOf('alpha'), 'strict=true&client=tofu', ['--for=tofu', '--strict'], 1],
+    ['a gap is accepted', lockOf('alpha'), 'wait=true&strict=false&client=tofu', ['--for=tofu', '--no-strict'], 0],
+    ['a dry run finds a gap', lockOf('alpha'), 'wait=true&dryRun=true&client=tofu', ['--for=tofu', '--dry-run'], 1],
     ['nothing is locked', lockOf(), 'strict=true', ['--strict'], 0],
     ['there is nothing to pin', lockOf(), 'pin=empty', ['--pin', 'empty'], 1],
   ])('curl succeeds or fails like the warm command if %s', async (_, lock, query, flags, fails) => {
@@ -169,15 +165,16 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     })
   })
 
-  test('a warm with something that is not covered replaces the pin set, unless it is strict', async () => {
-    await warm('pin=uncovered', lockOf('alpha'))
-    const pin = async (query: string) => (await warm(`pin=uncovered&client=tofu&${query}`, lockOf('alphabet'))).pin
-    expect(await pin('strict=true')).toMatchObject({ items: [itemOf('alpha'), itemOf('alphabet')] })
-    expect(await pin('strict=false')).toMatchObject({
-      items: [itemOf('alphabet')],
-      dropped: [itemOf('alpha')],
-      incomplete: expect.any(String),
-    })
+  test.each([
+    ['plain', '', expect.stringContaining('strict=false')],
+    ['partial-result', '&strict=false', undefined],
+  ])('a %s warm that does not cover everything only adds to its pin set', async (name, query, error) => {
+    await warm(`pin=${name}`, lockOf('alpha'))
+    const result = await warm(`pin=${name}&client=tofu${query}`, lockOf('alphabet'))
+    const set = { items: [itemOf('alpha'), itemOf('alphabet')], incomplete: expect.any(String) }
+    expect([result.error, result.pin]).toMatchObject([error, set])
+    const body = { jobs: [result.id], allowUncovered: true }
+    expect((await requestAdmin(mirror, `/pins/${name}`, { method: 'PUT', body })).json).toMatchObject(set)
   })
 
   test('reports the failed items instead of a pin error if nothing could be fetched', async () => {
@@ -189,11 +186,11 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     'marks the existing pin set as incomplete if nothing could be fetched: %s',
     async (name) => {
       const file = join(mirror.directory, 'next-week.hcl')
-      const exportStrictly = () => runAdminCommand(mirror, 'export', `${file}.tar`, '--pins', name, '--strict')
+      const exportStrictly = () => runAdminCommand(mirror, 'export', `${file}.tar`, '--pins', name)
       await writeFile(file, lockOf('none'))
       await warm(`pin=${name}`, lockOf('alpha'))
       if (name === 'curl') expect((await warm('pin=curl', lockOf('none'))).code).toBe('WARM_FAILED')
-      else expect((await runAdminCommand(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(2)
+      else expect((await runAdminCommand(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(1)
       await pinned(name).toEqual([itemOf('alpha')])
       expect(await exportStrictly()).toMatchObject({ code: 1, stderr: expect.stringContaining('is incomplete') })
       await warm(`pin=${name}`, lockOf('alpha'))
@@ -311,8 +308,8 @@ describe('the verdict of a warm job', () => {
   test.each([
     ['everything is cached', '', ['alpha'], true],
     ['a provider is missing', '', ['alpha', 'none'], false],
-    ['something is not covered', 'client=tofu', ['alpha'], true],
-    ['something is not covered in strict mode', 'client=tofu&strict=true', ['alpha'], false],
+    ['something is not covered', 'client=tofu', ['alpha'], false],
+    ['a gap is accepted', 'client=tofu&strict=false', ['alpha'], true],
   ])('is the same for a caller who waits, polls or follows events if %s', async (_, query, names, succeeded) => {
     const expected = { succeeded, cached: [itemOf('alpha')] }
     const waited = await start(`wait=true&${query}`, ...names)
@@ -325,27 +322,23 @@ describe('the verdict of a warm job', () => {
     expect((await get('/jobs')).items[0]).toMatchObject({ id: job.id, succeeded })
   })
 
-  test('of warm --strict is in the list of jobs, but does not change the exit code of jobs watch', async () => {
-    const file = join(mirror.directory, 'strict.hcl')
+  test.each([
+    [[], 1, 'failed'],
+    [['--strict'], 1, 'failed'],
+    [['--no-strict'], 0, 'succeeded'],
+  ])('of warm --detach %j decides the exit code of jobs watch', async (flags, code, verdict) => {
+    const file = join(mirror.directory, 'detached.hcl')
     await writeFile(file, lockOf('alpha'))
-    const { code, stdout } = await runAdminCommand(
-      mirror,
-      'warm',
-      '--lock-file',
-      file,
-      '--for=tofu',
-      '--strict',
-      '--json',
-    )
-    const { id } = JSON.parse(stdout)
-    expect([code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([1, 0])
-    expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +failed +\\S`))
+    const started = await runAdminCommand(mirror, 'warm', '--lock-file', file, '--for=tofu', '--detach', ...flags)
+    const id = started.stdout.trim()
+    expect([started.code, (await runAdminCommand(mirror, 'jobs', 'watch', id)).code]).toEqual([0, code])
+    expect(await listJobs()).toMatch(new RegExp(`${id} +warm +done .* 0 +${verdict} +\\S`))
   })
 
   test('stays strict across restarts, during the job and after it', async () => {
     const { promise: until, resolve: release } = Promise.withResolvers<void>()
     origin.fault({ kind: 'archive', provider: 'acme/resumed' }, { until })
-    const { id } = (await start('wait=false&client=tofu&strict=true', 'resumed')).json
+    const { id } = (await start('client=tofu', 'resumed')).json
     await mirror.stop()
     release()
     await mirror.start()
@@ -370,6 +363,7 @@ describe('POST /warm options', () => {
     ['wait=false&pin=later', { providers }, 202],
     ['wait=true', {}, 400],
     ['wait=false&strict=true', { providers }, 202],
+    ['strict=false', { providers }, 202],
     ['wait=false&strict=true&dryRun=true', { providers: [{ source: 'acme/none' }] }, 422],
     ['platform=linux_amd64,', { providers }, 400],
     ['pin=a&dryRun=true', { providers }, 400],

@@ -61,6 +61,13 @@ test.each([
   expect((await operator.open('jobs')).text).toContain(`Warm ${subject} oncall Succeeded`)
 })
 
+test('a warm from the console fails if anything is not covered', async () => {
+  const text = `provider "${TERRAFORM}/acme/widget" {\n  version = "1.0.0"\n}\n`
+  const { location = '' } = (await operator.post('warm', { text, client: 'tofu' })).headers
+  await requestAdmin(mirror, `/jobs/${location.slice('job?id='.length)}/events`)
+  expect((await operator.open(location)).text).toContain('Failed 1 not covered')
+})
+
 test('the warm form rejects an unknown client', async () => {
   const { status, text } = await operator.post('warm', { text: 'acme/widget', client: 'pulumi' })
   expect([status, extractMainText(text)]).toEqual([400, expect.stringContaining('clients')])

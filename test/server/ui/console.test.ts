@@ -400,7 +400,7 @@ describe('console actions', () => {
 
   test.each([
     [false, 'Succeeded 1 not covered'],
-    [true, 'Failed 1 not covered (strict)'],
+    [true, 'Failed 1 not covered'],
   ])('the job pages show the verdict of the API if strict is %s', async (strict, verdict) => {
     const configuration = { 'main.tf': '', 'example/main.tf': 'module "a" {\n  source = var.source\n}\n' }
     const body = { configuration, configurationRoots: ['', 'example'], checkout: { optional: ['example'] }, strict }

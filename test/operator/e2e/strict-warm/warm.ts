@@ -32,14 +32,14 @@ export async function warm(mirror: TestMirror, scenario: Scenario): Promise<Warm
 async function runWarmCommand(mirror: TestMirror, { roots, client, isPinned }: Scenario) {
   const checkout = await tempDirectoryWithFiles(collectFiles(roots))
   const flags = [`--for=${client}`, `--platform=${CURRENT_PLATFORM}`, ...(isPinned ? ['--pin', PIN_SET] : [])]
-  const { code, stdout, stderr } = await runAdminCommand(mirror, 'warm', checkout, '--strict', '--json', ...flags)
+  const { code, stdout, stderr } = await runAdminCommand(mirror, 'warm', checkout, '--json', ...flags)
   expect(stdout, stderr).not.toBe('')
   return { succeeded: code === 0, json: stdout }
 }
 
 async function postWarm(mirror: TestMirror, scenario: Scenario) {
   const { client, isPinned } = scenario
-  const path = `/warm?strict=true&client=${client}&platform=${CURRENT_PLATFORM}${isPinned ? `&pin=${PIN_SET}` : ''}`
+  const path = `/warm?wait=true&client=${client}&platform=${CURRENT_PLATFORM}${isPinned ? `&pin=${PIN_SET}` : ''}`
   const { status, text } = await requestAdmin(mirror, path, { method: 'POST', ...createRequest(scenario) })
   expect([201, 422], text).toContain(status)
   return { succeeded: status === 201, json: text }

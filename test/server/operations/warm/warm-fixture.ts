@@ -162,6 +162,7 @@ export interface WarmFixtureOptions extends Pick<ProviderTestOptions, 'hasher' |
   readonly isGone?: (name: string) => boolean
   readonly store?: MemoryStateStore
   readonly pinSets?: CacheWarmerParts['pinSets']
+  readonly findHiddenReason?: CacheWarmerParts['findHiddenReason']
 }
 
 /** Builds an in-memory warmer, with upstreams to which tests publish providers and modules. */
@@ -212,6 +213,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     view,
     log,
     now,
+    ...(options.findHiddenReason && { findHiddenReason: options.findHiddenReason }),
     ...(options.pinSets && { pinSets: options.pinSets }),
     ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
