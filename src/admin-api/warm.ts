@@ -79,11 +79,14 @@ export const WarmRequest = z.strictObject({
   /** Also warm the registry modules and providers that the modules call. */
   followModules: z.boolean().prefault(true),
   dryRun: z.boolean().prefault(false),
-  /** Respond when the job has ended, with an error if the command would fail. The default with `pin` or `strict`. */
+  /**
+   * Respond when the job has ended, with an error if the command would fail. The default with `pin` or an explicit
+   * `strict: true`.
+   */
   wait: z.boolean().optional(),
   /** The set in which the job pins its items before it ends. */
   pin: PinSetName.optional(),
-  /** Anything that is not covered is a failure too. */
+  /** Defaults to true: anything that is not covered is a failure too. False accepts it. */
   strict: z.boolean().optional(),
 })
 export type WarmRequest = z.infer<typeof WarmRequest>

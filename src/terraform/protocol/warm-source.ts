@@ -121,6 +121,15 @@ export function parseWarmList(text: string, file: string): WarmRequestItems {
   return { providers, modules }
 }
 
+/**
+ * Adds the platforms of a whole request to the one that an item names, because in the API an item's platforms replace
+ * those of the request. The default platform is not added.
+ */
+export function addRequestPlatforms<Item extends WarmRequestItem>(item: Item, platforms: readonly string[]): Item {
+  if (item.platforms === undefined) return item
+  return { ...item, platforms: [...new Set([...item.platforms, ...platforms])] }
+}
+
 /** The ref of a module call without a `ref`. */
 export const DEFAULT_GIT_REF = 'HEAD'
 

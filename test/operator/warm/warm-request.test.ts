@@ -124,6 +124,16 @@ describe('the arguments of warm', () => {
     await expect(buildWarmRequest({ ...defaults, args: ['./'], env: ['X'] })).rejects.toThrow(usageError('NAME=VALUE'))
   })
 
+  test.each([
+    [[], ['darwin_arm64']],
+    [['linux_arm64,darwin_arm64'], ['darwin_arm64', 'linux_arm64']],
+    [['all'], ['darwin_arm64', '*']],
+  ])('--platform %j adds to the platform that an item names, and the default does not', async (platform, expected) => {
+    const args = ['hashicorp/aws 5.100.0 darwin_arm64', 'hashicorp/null']
+    const { providers } = await buildWarmRequest({ ...defaults, args, platform })
+    expect(providers.map(({ platforms }) => platforms)).toEqual([expected, undefined])
+  })
+
   test('--platform values are sent unchanged, except that "all" becomes "*"', async () => {
     const args = ['hashicorp/aws']
     const platform = ['linux_amd64', 'darwin_arm64']
