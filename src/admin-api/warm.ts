@@ -19,7 +19,10 @@ const Checkout = z.strictObject({
   location: z.strictObject({ directory: path.startsWith('/'), workTree: path.startsWith('/').optional() }).optional(),
   /** Called directories that are symbolic links, with the directories that they lead to. */
   links: z.record(path, path).optional(),
-  /** Environment variables for `init`: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. */
+  /**
+   * Environment variables for `init`: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. A
+   * `TF_VAR_…` with the value `\0withheld` is set, but whatever needs its value is not covered.
+   */
   environment: z.record(z.string().max(256), z.string().max(4_096)).optional(),
   /** Has no effect. The command of version 1.6 sends it if `TF_CLI_ARGS` in `environment` has `-var`. */
   hasArguments: z.literal(true).optional(),
@@ -64,7 +67,10 @@ export const WarmRequest = z.strictObject({
       error: `more than ${MAX_CONFIGURATION_FILES} files`,
     })
     .prefault({}),
-  /** The root modules among the directories of `configuration`. Defaults to the top directory, the empty path. */
+  /**
+   * The root modules among the directories of `configuration`. The top directory is the empty path.
+   * By default, the mirror finds them as the command does.
+   */
   configurationRoots: z.array(path).min(1).max(MAX_CONFIGURATION_FILES).optional(),
   checkout: Checkout.optional(),
   /**

@@ -1,11 +1,8 @@
 import { posix } from 'node:path'
 import type { UncoveredDependency } from '../admin-api/jobs.ts'
-import { TERRAGRUNT_STACK_DIRECTORY } from '../terraform/hcl/file-names.ts'
+import { isToolDirectory, TERRAGRUNT_STACK_DIRECTORY } from '../terraform/hcl/file-names.ts'
 import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from './local-directory.ts'
 
-/** Tools keep their data and their copies of modules in these. */
-const TOOL_DIRECTORIES =
-  /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-cache|\.external_modules|\.cache|\.venv|node_modules)$/
 const MAX_DIRECTORIES = 100_000
 
 export interface DirectoryWalkOptions {
@@ -73,7 +70,7 @@ function isIncludedDirectory(
   entry: ConfinedLocalDirectoryEntry,
   { exclude, isExcluded, entersStacks }: DirectoryWalkOptions,
 ): boolean {
-  if (!entry.isDirectory || TOOL_DIRECTORIES.test(entry.name)) return false
+  if (!entry.isDirectory || isToolDirectory(entry.name)) return false
   if (entry.name === TERRAGRUNT_STACK_DIRECTORY && !entersStacks) return false
   return !exclude.some((glob) => matches(path, glob)) && !isExcluded?.(path)
 }

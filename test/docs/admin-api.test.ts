@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -80,20 +80,17 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     expect(responses.map(({ body }) => JSON.parse(body))).toMatchObject(shown.filter((each) => 'succeeded' in each))
   })
 
-  test.runIf(hasPrograms('jq'))('the documented script warms several roots, and fails for any warning', async () => {
-    const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
-    const warm = () => execute('sh', ['-euc', script], { cwd: mirror.directory })
-    await warm()
-    expect(JSON.parse(await readFile(`${mirror.directory}/warm.json`, 'utf8')).pin.items).toHaveLength(2)
+  test.runIf(hasPrograms('jq'))(
+    'the documented script warms several roots, and fails if one of them does',
+    async () => {
+      const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
+      const warm = () => execute('sh', ['-euc', script], { cwd: mirror.directory })
+      expect(JSON.parse((await warm()).stdout).pin.items).toHaveLength(2)
 
-    const beta = { provider: 'hashicorp/beta', version: '1.0.0-rc1', platforms: ['linux_amd64'] }
-    await origin.publish(beta)
-    await writeFile(`${mirror.directory}/infra/app/a beta.tf`, 'provider "beta" {\n  version = "1.0.0-rc1"\n}\n')
-    await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('hashicorp/beta') })
-    await origin.publish(beta)
-    await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: beta.provider, version: beta.version } })
-    await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('refresh --accept') })
-  })
+      await writeFile(`${mirror.directory}/infra/app/a beta.tf`, 'provider "beta" {\n  version = "1.0.0"\n}\n')
+      await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('hashicorp/beta') })
+    },
+  )
 
   test.runIf(hasPrograms('jq'))('the documented script finds linked modules, and roots below modules', async () => {
     const cwd = join(mirror.directory, 'checkout')
@@ -101,6 +98,7 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
       'infra/app/main.tf': 'module "net" {\n  source = "../modules/net"\n}\n',
       'net/main.tf': 'provider "random" {\n  version = "3.0.0"\n}\n',
       'infra/modules/locked/.terraform.lock.hcl': `provider "${HOST}/hashicorp/random" {\n  version = "3.1.0"\n}\n`,
+      'infra/modules/plain/main.tf': '',
       'infra/modules/unit/terragrunt.hcl': 'terraform {\n  source = "../.."\n}\n',
       'infra/modules/unit/main.tf': 'module "net" {\n  source = "./modules/net"\n}\n',
     }
@@ -114,11 +112,10 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     await symlink('user@host.1234', join(cwd, 'infra/app/.#main.tf'))
     await mkdir(join(cwd, 'infra/notes.tf'))
     const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
-    await execute('sh', ['-euc', script], { cwd })
-    const { cached, coverage } = JSON.parse(await readFile(join(cwd, 'warm.json'), 'utf8'))
+    const { cached, coverage } = JSON.parse((await execute('sh', ['-euc', script], { cwd })).stdout)
     expect(cached).toHaveLength(2)
     expect(coverage.roots).toMatchObject(
-      ['app', 'modules/locked', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
+      ['app', 'modules/locked', 'modules/plain', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
     )
 
     for (const name of ['dangling.tf', '.terraform.lock.hcl']) {

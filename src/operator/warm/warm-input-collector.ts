@@ -6,6 +6,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import type { ConfinedLocalDirectory, ConfinedLocalDirectoryEntry } from '../../command-line/local-directory.ts'
 import { decodeTerraformFileOrProblem } from '../../terraform/hcl/file-encoding.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
+import type { InitEnvironment } from '../../terraform/hcl/init-environment.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceFileSystem } from '../../terraform/hcl/source-tree.ts'
 import { TerragruntVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { HclObjectValue } from '../../terraform/hcl/value.ts'
@@ -46,7 +47,7 @@ export class WarmInputCollector {
   readonly #variableFiles = new Map<string, TerragruntVariableFile>()
 
   /** The files at the paths `hidden` are treated as missing. */
-  constructor(local: ConfinedLocalDirectory, environment: Readonly<Record<string, string>>, hidden: readonly string[]) {
+  constructor(local: ConfinedLocalDirectory, environment: InitEnvironment, hidden: readonly string[]) {
     this.#hidden = new Set(hidden)
     this.#local = local
     this.files = {
@@ -56,7 +57,7 @@ export class WarmInputCollector {
       exists: (path) => this.#exists(path),
       hasEntries: (directory) => this.#hasEntries(directory),
       realPath: (directory) => this.#realPath(directory),
-      environment: new Map(Object.entries(environment)),
+      environment,
       location: local.location,
     }
   }

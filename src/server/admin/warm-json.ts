@@ -6,12 +6,11 @@ import { createInvalidRequestError, zodIssuesToRequestError } from './request-pr
 export const WARM_JSON_EXAMPLE =
   '{"providers": ["hashicorp/random@~> 3.0"], "modules": ["terraform-aws-modules/vpc/aws"]}'
 
-const CONFIGURATION_EXAMPLE = '{"configuration": {"prod/main.tf": "FILE CONTENTS"}, "configurationRoots": ["prod"]}'
 const EXAMPLES_BY_FIELD = new Map<unknown, string>([
   ['platforms', '{"providers": ["hashicorp/random"], "platforms": ["linux_amd64"]}'],
   ['lockFiles', '{"lockFiles": ["FILE CONTENTS"]}'],
-  ['configuration', CONFIGURATION_EXAMPLE],
-  ['configurationRoots', CONFIGURATION_EXAMPLE],
+  ['configuration', '{"configuration": {"prod/main.tf": "FILE CONTENTS"}}'],
+  ['configurationRoots', '{"configuration": {"prod/main.tf": "FILE CONTENTS"}, "configurationRoots": ["prod"]}'],
 ])
 
 /**

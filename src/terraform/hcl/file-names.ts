@@ -19,6 +19,8 @@ export type TerraformFileKind = keyof typeof KINDS
 
 export const TERRAGRUNT_STACK_DIRECTORY = '.terragrunt-stack'
 
+const TOOL_DIRECTORIES =
+  /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-cache|\.external_modules|\.cache|\.venv|node_modules)$/
 const TOFU_EXTENSION = /\.tofu(?=(?:\.json|test\.hcl|test\.json)?$)/
 
 /** The kind of a file by its name; undefined for files that clients do not read on their own. */
@@ -56,6 +58,11 @@ export function tofuToTfFileName(name: string): string {
 /** True for a path in or below a directory in which a Terragrunt stack generates its units. */
 export function isInTerragruntStackDirectory(path: string): boolean {
   return path.split('/').includes(TERRAGRUNT_STACK_DIRECTORY)
+}
+
+/** True for the name of a directory in which a tool keeps its data or its copies of modules. */
+export function isToolDirectory(name: string): boolean {
+  return TOOL_DIRECTORIES.test(name)
 }
 
 /** True for a file that is merged over the others. */

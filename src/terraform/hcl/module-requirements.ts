@@ -15,6 +15,7 @@ import {
   tofuToTfFileName,
 } from './file-names.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
+import { evaluateSource, readTfVar } from './init-environment.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { LOCK_FILE_NAME } from './lock-file.ts'
 import { scanLockFile } from './lock-file-scan.ts'
@@ -35,6 +36,7 @@ import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
 import { findVarInTfCliArgsEnv } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
+import { TF_VAR_PREFIX } from './withheld-tf-var.ts'
 
 /** How a module is called. */
 export interface ModuleCallContext {
@@ -82,7 +84,7 @@ const TEST_SCHEMA: HclJsonBlockSchema = {
 
 /**
  * Reads a root module as `init` does: with its variable files, lock file and tests. `given` has the values that reach
- * the client as `TF_VAR_…`, and `forced` overrides all other values.
+ * the client as `TF_VAR_…` unless that is already set, and `forced` overrides all other values.
  */
 export async function scanRootModule(
   directory: SourceDirectory,
@@ -96,14 +98,16 @@ export async function scanRootModule(
   const variables = AutoLoadedTfvars.of(directory, names)
   const { environment } = tree.files
   const inputs: TypedVariableLookup = (name, type) => {
-    // Read first, so that an environment that tracks its use learns of every variable, whichever value wins.
-    const inEnvironment = environment?.get(`TF_VAR_${name}`)
+    // An environment that tracks its use learns of every needed variable, whichever value wins.
+    const isInEnvironment = environment?.has(TF_VAR_PREFIX + name)
     const overriding = forced?.(name, type)
     if (overriding !== undefined) return overriding
     const argument = findVarInTfCliArgsEnv(name, environment)
-    const inFile = argument === undefined ? variables.get(name) : undefined
+    if (argument !== undefined) return type.read(argument)
+    const inFile = variables.get(name)
     if (inFile !== undefined) return inFile
-    const value = argument ?? inEnvironment ?? given?.(name)
+    if (isInEnvironment) return readTfVar(environment, name, type)
+    const value = given?.(name)
     return value === undefined ? undefined : type.read(value)
   }
   const tests = await readTests(directory, scan)
@@ -198,16 +202,13 @@ export async function scanModuleCall(
   await yieldToEventLoop(scan)
   const at = (argument: string) =>
     createRequirementLocation({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
-  const text = (argument: string) =>
-    evaluateHclOrReportProblem(
-      `the ${argument} of "${name}"`,
-      at(argument),
-      scan,
-      () => evaluateHclStringArgument(attributes.get(argument), scope) ?? '',
-    )
+  const evaluate = (argument: string) => evaluateHclStringArgument(attributes.get(argument), scope) ?? ''
+  const text = (argument: string, compute: () => string) =>
+    evaluateHclOrReportProblem(`the ${argument} of "${name}"`, at(argument), scan, compute)
   const invalid = (argument: string, reason: string) =>
     void scan.requirements.problems.push({ ...at(argument), kind: 'invalid', reason })
-  const [source, version] = [text('source'), text('version')]
+  const source = text('source', () => evaluateSource(directory.tree.files.environment, () => evaluate('source')))
+  const version = text('version', () => evaluate('version'))
   if (source === undefined || version === undefined) return
   if (source === '') return invalid('source', `Missing required argument: the module ${name} has no source`)
   try {

@@ -1,5 +1,5 @@
 import { tryOrUndefined } from '../../base/errors.ts'
-import { getTerraformFileKind, type TerraformFileKind } from './file-names.ts'
+import { getTerraformFileKind } from './file-names.ts'
 import { scanLockFile } from './lock-file-scan.ts'
 import { scanRootModule } from './module-requirements.ts'
 import type { RequirementScan } from './requirement-scan.ts'
@@ -7,15 +7,6 @@ import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { scanTerraformStack } from './stack-requirements.ts'
 import { scanTerragruntUnit } from './terragrunt/requirements.ts'
 import { scanTerragruntStack } from './terragrunt/stack.ts'
-
-/** The kinds of files that make their directory a configuration. */
-export const ROOT_CONFIG_FILE_KINDS: readonly TerraformFileKind[] = [
-  'module',
-  'lock',
-  'stack',
-  'terragruntUnit',
-  'terragruntStack',
-]
 
 /**
  * Finds what `init` installs in a root module, a Terraform Stack, or a Terragrunt unit or stack. Anything that cannot

@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import type { HclBody } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { parseHcl } from './hcl-syntax.ts'
+import type { InitEnvironment } from './init-environment.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
 import { syntaxMemoryUsageListener } from './syntax-memory-usage.ts'
 import type { HclObjectValue } from './value.ts'
@@ -36,10 +37,10 @@ export interface SourceFileSystem {
   describe?(path: string): string
   /** True if a failure to fetch what this file needs does not fail the job. */
   isOptional?(path: string): boolean
-  /** The directories that the command listed as roots, with those of the lock files of stacks. Set in the mirror. */
+  /** The roots of a request, with those of the lock files of stacks. Set in the mirror. */
   readonly roots?: ReadonlySet<string>
-  /** The environment variables that the user gave for `init`. `process.env` is never read: it may hold secrets. */
-  readonly environment?: ReadonlyMap<string, string> | undefined
+  /** The environment variables of `init`. The scan never reads `process.env` itself: it may hold secrets. */
+  readonly environment?: InitEnvironment | undefined
   /** The absolute paths of a checkout, for Terragrunt's path functions. */
   readonly location?: CheckoutLocation | undefined
 }

@@ -5,10 +5,9 @@ import { getTerraformFileKind } from './file-names.ts'
 import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
-import { HclNotConstantError, type HclValue, isHclObject, lazyHclValue } from './value.ts'
+import { createRedactedValueScope, UsedMemberTracker } from './used-members.ts'
+import { HclNotConstantError, type HclValue } from './value.ts'
 
-/** Stands for a value that was not sent to the mirror, or not stored there. */
-const WITHHELD = 'withheld'
 /** Begins the line of a redacted file that lists the original files. Terragrunt may exclude some of them. */
 const STANDS_FOR = '# stands for: '
 
@@ -18,8 +17,7 @@ export class AutoLoadedTfvars {
   readonly #paths: readonly string[]
   readonly #used = new Map<string, HclValue>()
   readonly #requested = new Set<string>()
-  /** The members of objects in `#used` that were read. */
-  readonly #usedMembers = new WeakSet<() => HclValue>()
+  readonly #members = new UsedMemberTracker()
   #items: ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError | undefined
 
   /** `names` are those of all files in the directory. */
@@ -77,8 +75,8 @@ export class AutoLoadedTfvars {
       for (const path of this.#paths) this.#directory.tree.files.onWithheldValue?.(path, name)
       throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and the mirror does not have its value`)
     }
-    const scope = { names: new Map([[WITHHELD, withheld]]) }
-    if (!this.#used.has(name)) this.#used.set(name, this.#track(evaluateExpression(item.value, scope)))
+    const scope = createRedactedValueScope(withheld)
+    if (!this.#used.has(name)) this.#used.set(name, this.#members.track(evaluateExpression(item.value, scope)))
     return this.#used.get(name)
   }
 
@@ -96,7 +94,7 @@ export class AutoLoadedTfvars {
     const head = files === fileName ? '' : `${STANDS_FOR}${files}\n`
     if (items instanceof HclNotConstantError) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
-    return head + names.map((name) => `${name} = ${this.#format(this.#used.get(name))}\n`).join('')
+    return head + names.map((name) => `${name} = ${this.#members.format(this.#used.get(name))}\n`).join('')
   }
 
   #originalNames(): string[] {
@@ -106,32 +104,6 @@ export class AutoLoadedTfvars {
         return head.startsWith(STANDS_FOR) ? head.slice(STANDS_FOR.length).split('/') : posix.basename(path)
       }),
     )
-  }
-
-  #track(value: HclValue): HclValue {
-    if (Array.isArray(value)) return value.map((item) => this.#track(item))
-    if (!isHclObject(value)) return value
-    return new Map(
-      Array.from(value, ([key, member]) => {
-        const tracked: () => HclValue = lazyHclValue(() => {
-          const result = this.#track(member())
-          this.#usedMembers.add(tracked)
-          return result
-        })
-        return [key, tracked]
-      }),
-    )
-  }
-
-  #format(value: HclValue | undefined): string {
-    if (value === undefined) return WITHHELD
-    if (Array.isArray(value)) return `[${value.map((item) => this.#format(item)).join(', ')}]`
-    if (!isHclObject(value)) return JSON.stringify(value).replace(/[$%](?=\{)/g, '$&$&')
-    const members = Array.from(
-      value,
-      ([key, member]) => `${this.#format(key)} = ${this.#usedMembers.has(member) ? this.#format(member()) : WITHHELD}`,
-    )
-    return `{ ${members.join(', ')} }`
   }
 
   #parse(): ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError {

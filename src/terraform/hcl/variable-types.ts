@@ -2,6 +2,7 @@ import { EMPTY_EVALUATION_SCOPE, evaluateExpression } from './evaluation.ts'
 import { parseHclExpression } from './expression-syntax.ts'
 import { type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
+import { createRedactedValueScope } from './used-members.ts'
 import {
   asHclBoolean,
   asHclList,
@@ -14,6 +15,7 @@ import {
   type HclValue,
   lazyHclValue,
 } from './value.ts'
+import { createWithheldTfVarError, TF_VAR_PREFIX } from './withheld-tf-var.ts'
 
 type Primitive = string | number | boolean
 
@@ -57,9 +59,11 @@ export class VariableTypeConstraint {
         `Give the variable an object or list type, or pass --env TF_VAR_${this.#name}=JSON with the members that sources need.`,
       )
     if (isLiteral) return given === null ? null : String(given)
-    return typeof given === 'string'
-      ? this.#guard(() => evaluateExpression(this.#parse(given, 'value'), EMPTY_EVALUATION_SCOPE))
-      : given
+    if (typeof given !== 'string') return given
+    const scope = createRedactedValueScope(() => {
+      throw createWithheldTfVarError(TF_VAR_PREFIX + this.#name)
+    })
+    return this.#guard(() => evaluateExpression(this.#parse(given, 'value'), scope))
   }
 
   /** Converts a value, and fills in optional attributes. Members of objects stay unevaluated until they are used. */

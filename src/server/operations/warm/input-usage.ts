@@ -1,5 +1,7 @@
 import { getOrCompute } from '../../../base/get-or-compute.ts'
+import type { InitEnvironment } from '../../../terraform/hcl/init-environment.ts'
 import type { SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { createWithheldTfVarError, isWithheldTfVar } from '../../../terraform/hcl/withheld-tf-var.ts'
 
 /** What has been read of a request's files and environment. It grows while a job follows remote modules. */
 export class WarmInputUsage {
@@ -16,7 +18,7 @@ export class WarmInputUsage {
     getOrCompute(this.withheldValues, path, () => new Set()).add(name)
   }
 
-  trackEnvironment(values: Readonly<Record<string, string>>): ReadonlyMap<string, string> {
+  trackEnvironment(values: Readonly<Record<string, string>>): InitEnvironment {
     return new TrackedEnvironment(values, this.environment)
   }
 }
@@ -31,6 +33,13 @@ class TrackedEnvironment extends Map<string, string> {
 
   override get(name: string): string | undefined {
     this.#used.add(name)
-    return super.get(name)
+    const value = super.get(name)
+    if (isWithheldTfVar(name, value)) throw createWithheldTfVarError(name)
+    return value
+  }
+
+  override has(name: string): boolean {
+    this.#used.add(name)
+    return super.has(name)
   }
 }

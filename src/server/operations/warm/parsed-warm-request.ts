@@ -55,7 +55,7 @@ export interface ParsedWarmRequest {
   readonly trees: readonly WarmCallTreeRoot[]
   /** True if the request names its clients, so that no other needs to be served. */
   readonly namesClients: boolean
-  /** What the sender could not read, and what was sent but not read. */
+  /** What the sender could not read, or did not send. */
   readonly notCovered: readonly WarmCoverageGap[]
   /** Version files that the sender could not read. They matter only to a mirror that serves programs. */
   readonly unreadVersionFiles: readonly WarmCoverageGap[]

@@ -92,7 +92,7 @@ export async function parseWarmRequest(
     notCovered: [
       ...unread.filter(({ file }) => !isVersionPinFile(file)),
       ...flattened,
-      ...roots.warnings,
+      ...roots.gaps,
       ...(lacksConstraints ? byFile.flatMap(reportDroppedLocks) : []),
     ],
     unreadVersionFiles: unread.filter(({ file }) => isVersionPinFile(file)),

@@ -28,7 +28,7 @@ export async function describeWarmSubject(
   const impliedHosts = [defaultOrigin, ...clients.map(({ registry }) => registry)]
   const summarize = (names: readonly string[]) => summarizeNames(names.map((name) => stripHost(name, impliedHosts)))
   const parts = [
-    describeConfiguration(request, summarize(await listRequiredNames(parsed))),
+    describeConfiguration(request, parsed, summarize(await listRequiredNames(parsed))),
     describeLockFiles(request, summarize(listLockedNames(parsed))),
     summarize(listRequestedNames(parsed)),
   ]
@@ -39,10 +39,11 @@ export async function describeWarmSubject(
 }
 
 /** Most requests do not have the name of their directory, so a single root is known by what it requires. */
-function describeConfiguration({ configuration, configurationRoots = [''] }: WarmJobRequest, required: string): string {
-  if (Object.keys(configuration).length === 0) return ''
-  const paths = summarizeNames(configurationRoots.map((path) => path || '.'))
-  if (configurationRoots.length > 1) return `the directories ${paths}`
+function describeConfiguration(request: WarmJobRequest, { trees }: ParsedWarmRequest, required: string): string {
+  if (Object.keys(request.configuration).length === 0) return ''
+  const roots = request.configurationRoots ?? [...new Set(trees.flatMap((tree) => ('root' in tree ? tree.root : [])))]
+  const paths = summarizeNames(roots.map((path) => path || '.'))
+  if (roots.length > 1) return `the directories ${paths}`
   const root = paths === '.' ? 'a configuration' : `the directory ${paths}`
   return required === '' ? root : `${root} with ${required}`
 }

@@ -114,8 +114,7 @@ export class TerragruntInitScanner {
       return subdirectory !== undefined && this.#isExcluded(joinSourceTreePath(subdirectory, path))
     }
     const copy = overlayTerragruntUnitOnModule({ module, unit, generated, isExcluded })
-    const given: InputVariableLookup = (name) =>
-      this.#arguments.environmentVariable(name) ?? findTerragruntInput(this.#layers, name)
+    const given: InputVariableLookup = (name) => findTerragruntInput(this.#layers, name)
     const sources: VariableSource[] = [
       { ...module, isExcluded: (file) => isExcluded(file, 'module') },
       { ...unit, isExcluded: (file) => isExcluded(file, 'unit') },
@@ -128,11 +127,16 @@ export class TerragruntInitScanner {
     const forced: TypedVariableLookup = (name, type) => {
       const lowerPrecedence = () => {
         const argument = findVarInTfCliArgsEnv(name, this.#arguments.environment())
-        return argument === undefined ? inFiles(name) : type.read(argument)
+        if (argument !== undefined) return type.read(argument)
+        const inFile = inFiles(name)
+        if (inFile !== undefined) return inFile
+        // Unlike `inputs`, `env_vars` replaces an exported variable.
+        const inEnvVars = this.#arguments.environmentVariable(name)
+        return inEnvVars === undefined ? undefined : type.read(inEnvVars)
       }
       const value = tryEvaluateHcl(() => this.#arguments.variable(name, type) ?? lowerPrecedence())
       if (!(value instanceof HclNotConstantError)) return value
-      // Not `TF_VAR_…`: arguments and variable files override that.
+      // Not `TF_VAR_…`: arguments, variable files and `env_vars` override that.
       const declared = findVarInTfCliArgsEnv(name, environment)
       const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
       if (declared === undefined) throw new HclNotConstantError(value.message, value.remedy ?? remedy)

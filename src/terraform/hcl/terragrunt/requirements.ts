@@ -3,6 +3,7 @@ import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/
 import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
+import { evaluateSource } from '../init-environment.ts'
 import {
   type CalledModuleScanner,
   type EvaluatedModuleCall,
@@ -125,7 +126,10 @@ function findSource(
     () => ({
       from: unit,
       origin,
-      source: evaluateHclStringArgument(source.item, source.layer.scope) ?? '.',
+      source: evaluateSource(
+        unit.tree.files.environment,
+        () => evaluateHclStringArgument(source.item, source.layer.scope) ?? '.',
+      ),
       version: version && evaluateHclStringArgument(version.item, version.layer.scope),
     }),
   )

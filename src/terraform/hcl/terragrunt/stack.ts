@@ -1,6 +1,7 @@
 import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { TERRAGRUNT_STACK_DIRECTORY } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
+import { evaluateSource } from '../init-environment.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import type { CalledModuleScanner } from '../module-requirements.ts'
 import {
@@ -122,7 +123,9 @@ async function scanInstance(
   })
   if (target === undefined) return
   const { value: source, variables } = trackRunnerVariables(() =>
-    evaluateHclOrReportProblem(nameOf(block), origin, scan, () => asHclString(argument('source'))),
+    evaluateHclOrReportProblem(nameOf(block), origin, scan, () =>
+      evaluateSource(directory.tree.files.environment, () => asHclString(argument('source'))),
+    ),
   )
   noteSourceUpdatedWithCas(directory, layer, block.body, scan, generated)
   const path = joinSourceTreePath(directory.path, target)

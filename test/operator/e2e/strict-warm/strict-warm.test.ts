@@ -3,7 +3,7 @@ import { hasPrograms } from '../../../prerequisites.ts'
 import { install } from './install.ts'
 import { endOutage, listChangedReleases, type OnlineSite, openOnlineSite, playEvents, transfer } from './online-site.ts'
 import { type Release, STACK } from './releases.ts'
-import { EVENTS, FORMS, generateScenario, type Root, type Scenario } from './scenario.ts'
+import { EVENTS, FORMS, generateScenario, type Scenario } from './scenario.ts'
 import { type WarmReport, warm } from './warm.ts'
 
 const { HEAVY, SEED } = process.env
@@ -18,7 +18,7 @@ const SEEDS = SEED === undefined ? DEFAULT_RUN.flatMap(listSeeds) : listSeeds(SE
 const IS_LONG_RUN = SEEDS.length >= 100
 
 /** A phrase of each kind of warning. */
-const WARNINGS = { changed: 'refresh --accept', stale: 'may be outdated', unread: 'configurationRoots', trim: 'evict' }
+const WARNINGS = { changed: 'refresh --accept', stale: 'may be outdated', trim: 'evict' }
 
 describe.runIf(hasPrograms('git', 'terraform', 'tofu'))('a strict warm hides nothing that the mirror knows', () => {
   const compared: Scenario[] = []
@@ -82,19 +82,13 @@ function isClean({ succeeded, warnings }: WarmReport): boolean {
   return succeeded && warnings.length === 0
 }
 
-/** Without `configurationRoots`, a job reads only the top directory. */
-function listReadRoots({ form, roots }: Scenario): Root[] {
-  return form === 'configuration' ? roots.filter(({ path }) => path === '') : roots
-}
-
 /** A failure or a warning needs a cause, so an uneventful warm has neither. */
 function expectNoFalseAlarm({ succeeded, warnings }: WarmReport, scenario: Scenario): void {
-  const { events, roots, minutesBetweenWarms } = scenario
+  const { events, minutesBetweenWarms } = scenario
   const allowed: string[] = []
   if (events.includes('moved tag') || events.includes('republished version')) allowed.push(WARNINGS.changed)
   if (events.includes('outage')) allowed.push(WARNINGS.stale)
   if (events.includes('small cache')) allowed.push(WARNINGS.trim)
-  if (listReadRoots(scenario).length < roots.length) allowed.push(WARNINGS.unread)
   const needless = warnings.filter((warning) => !allowed.some((phrase) => warning.includes(phrase)))
   expect(needless, 'warnings without a cause').toEqual([])
   // A parent keeps its version lists for five minutes, but serves a commit that needs the new release at once.
@@ -118,7 +112,7 @@ async function expectSameInstallation(site: OnlineSite): Promise<void> {
 /** The real client decides which of the changed releases the job uses. */
 async function expectWarningsOfChanges(site: OnlineSite, { warnings }: WarmReport, changed: Release[]): Promise<void> {
   const { mirror, scenario } = site
-  const installations = await Promise.all(listReadRoots(scenario).map((root) => install(mirror, scenario.client, root)))
+  const installations = await Promise.all(scenario.roots.map((root) => install(mirror, scenario.client, root)))
   // A small cache can lose the first copy of a changed release.
   if (!scenario.events.includes('small cache')) expect(installations.flatMap(({ error }) => error ?? [])).toEqual([])
   const used = installations.flatMap(({ items }) => items)

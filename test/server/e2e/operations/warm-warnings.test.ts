@@ -128,7 +128,7 @@ test('after a 404 for a whole version list, warns of the 404, and does not advis
   expect(JSON.stringify(warnings)).not.toContain('purge')
 })
 
-test('warns of a Terragrunt source above the posted files, but not if the command has read that source', async () => {
+test('a Terragrunt source above the posted files is not covered, unless the command has read that source', async () => {
   const unit = `terraform {
   source = "../.."
 }
@@ -139,9 +139,8 @@ generate "backend" {
 }
 `
   const configuration = { 'infra/prod/terragrunt.hcl': unit }
-  expect(await warm({ configuration, configurationRoots: ['infra/prod'] })).toMatchObject([
-    { file: '.', ...warning('only files below it were sent') },
-  ])
+  const { status, json } = await requestAdmin(mirror, '/warm?wait=true', { method: 'POST', body: { configuration } })
+  expect([status, json.coverage.notCovered]).toMatchObject([422, [{ file: '.' }]])
   await using directory = await TempSourceDirectory.create(configuration)
   for (const path of [directory.path, join(directory.path, 'infra/prod')]) {
     const { code, stdout } = await runAdminCommand(mirror, 'warm', path, '--strict', '--json')

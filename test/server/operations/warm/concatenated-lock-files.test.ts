@@ -16,7 +16,10 @@ const lockFile = fc
     isTrimmed: fc.boolean(),
   })
   .map(({ start, client, types, lineBreak, isTrimmed }) => {
-    const text = `${start}${client ? header(client) : ''}${types.map(block).join('').trimStart()}`.replaceAll('\n', lineBreak)
+    const text = `${start}${client ? header(client) : ''}${types.map(block).join('').trimStart()}`.replaceAll(
+      '\n',
+      lineBreak,
+    )
     return { types, hasHeader: client !== undefined, text: isTrimmed && types.length > 0 ? text.trimEnd() : text }
   })
 

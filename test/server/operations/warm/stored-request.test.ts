@@ -3,6 +3,7 @@ import { silentLog } from '../../../../src/base/log.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { PinSetOperations } from '../../../../src/server/operations/pin/pins.ts'
 import { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { WITHHELD_TF_VAR_VALUE } from '../../../../src/terraform/hcl/withheld-tf-var.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { STUB_PIN_SET_PARTS } from '../../stub-parts.ts'
@@ -146,6 +147,26 @@ test('the stored copy keeps the values of each of several roots', async () => {
   const { journal, resume } = await interrupt({ configuration, configurationRoots: ['a', 'b'] })
   expect(journal).not.toContain(SECRET)
   expect((await resume()).job).toMatchObject({ succeeded: true, outcomes: { done: 2 } })
+})
+
+const CALL_BY_VARIABLE = 'variable "path" {\n  default = "../c"\n}\nmodule "m" {\n  source = var.path\n}\n'
+
+test.each([
+  ['a variable file', inFiles({ 'a/terraform.tfvars': `path = "../b"\npassword = "${SECRET}"` })],
+  ['the environment', inEnvironment({ TF_VAR_path: '../b', TF_VAR_password: SECRET })],
+])('a resumed job finds the same roots, even if they depend on %s', async (_, post) => {
+  const { configuration, ...rest } = post('')
+  const directories = { 'a/main.tf': CALL_BY_VARIABLE, 'b/main.tf': '', 'c/main.tf': '' }
+  const { journal, resume } = await interrupt({ ...rest, configuration: { ...configuration, ...directories } })
+  expect(journal).not.toContain(SECRET)
+  const roots = ['.', 'a', 'c'].map((path) => ({ path }))
+  expect((await resume()).job).toMatchObject({ succeeded: true, coverage: { roots } })
+})
+
+test('a resumed job reports a variable that the command withheld as the first run would', async () => {
+  const environment = { TF_VAR_release: WITHHELD_TF_VAR_VALUE, TF_VAR_password: SECRET }
+  const { resume } = await interrupt(inEnvironment(environment)(indirect()))
+  expect((await resume()).job.coverage?.notCovered).toMatchObject([{ reason: expect.stringContaining('did not send') }])
 })
 
 test('the stored copy keeps pinned programs, and settings that decide what init installs', async () => {

@@ -33,6 +33,7 @@ test.each([
     { configuration: { 'main.tf': `${callOf('acme/net/aws')}resource "aws_vpc" "a" {}\n` } },
     'a configuration with acme/net/aws and hashicorp/aws',
   ],
+  [{ configuration: { 'a/main.tf': '', 'b/main.tf': '' } }, 'the directories a and b'],
   [{ configuration: { 'prod/main.tf': '' }, configurationRoots: ['prod'] }, 'the directory prod'],
   [
     { configuration: { 'main.tf': '', 'a/main.tf': '', 'b/main.tf': '' }, configurationRoots: ['', 'a', 'b'] },

@@ -1,0 +1,71 @@
+import { posix } from 'node:path'
+import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
+import { isInTerragruntStackDirectory, isToolDirectory } from '../../../terraform/hcl/file-names.ts'
+import {
+  chooseRoots,
+  listOptionalRoots,
+  listStackLockDirectories,
+  type RootCandidate,
+  type ScannedRootCandidate,
+  scanRootCandidate,
+  toRootCandidate,
+} from '../../../terraform/hcl/root-search.ts'
+import { getSourceTreeParentPath, type SourceTree } from '../../../terraform/hcl/source-tree.ts'
+
+/** Such a file is sent in case a unit includes it. */
+const PARENT_HCL_FILE = /^(?:\.\.\/)+[^/]+\.hcl$/
+
+export interface PostedRoots {
+  /** Sorted, so that a stack comes before the directories that it generates. */
+  readonly roots: readonly string[]
+  /** The best-effort ones among `roots`. */
+  readonly optional: readonly string[]
+  /** As from `listStackLockDirectories`. */
+  readonly stackLocks: readonly string[]
+}
+
+/**
+ * Finds the roots among the files at `paths`, as the command does in a directory. The result depends only on the names
+ * of configuration files and on what is read through `tree`. A stored request has both, so a resumed job finds the same
+ * roots. If there are none, the top directory stands in, and is reported as empty.
+ * @throws the signal's abort reason
+ */
+export async function findPostedRoots(
+  tree: SourceTree,
+  paths: readonly string[],
+  signal: AbortSignal,
+): Promise<PostedRoots> {
+  const searched = paths.filter((path) => !isInToolDirectory(path) && !PARENT_HCL_FILE.test(path))
+  const stackLocks = listStackLockDirectories(searched)
+  const candidates = await listCandidates(searched.filter((path) => !isInTerragruntStackDirectory(path)))
+  return { ...(await selectRoots(tree, candidates, signal)), stackLocks }
+}
+
+async function selectRoots(tree: SourceTree, candidates: readonly RootCandidate[], signal: AbortSignal) {
+  if (candidates.length <= 1) return { roots: [candidates[0]?.path ?? ''], optional: [] }
+  const scanned: ScannedRootCandidate[] = []
+  for (const candidate of candidates) {
+    signal.throwIfAborted()
+    scanned.push({ ...candidate, requirements: await scanRootCandidate({ tree, path: candidate.path }, signal) })
+  }
+  // The command has no roots outside its directory. Here, one that nothing calls would otherwise be skipped silently.
+  const called = new Set(scanned.flatMap(({ requirements }) => [...requirements.called]))
+  const isCalledOutside = (path: string) => `${path}/`.startsWith('../') && called.has(path)
+  const roots = chooseRoots(scanned).filter(({ path }) => !isCalledOutside(path))
+  const paths = roots.map(({ path }) => path).sort()
+  return { roots: paths.length === 0 ? [''] : paths, optional: listOptionalRoots(scanned, roots) }
+}
+
+async function listCandidates(paths: readonly string[]): Promise<RootCandidate[]> {
+  const candidates: RootCandidate[] = []
+  for await (const [directory, files] of withEventLoopYields(Map.groupBy(paths, getSourceTreeParentPath))) {
+    const entries = files.map((path) => ({ name: posix.basename(path) }))
+    const candidate = toRootCandidate(directory, entries)
+    if (candidate !== undefined) candidates.push(candidate)
+  }
+  return candidates
+}
+
+function isInToolDirectory(path: string): boolean {
+  return getSourceTreeParentPath(path).split('/').some(isToolDirectory)
+}

@@ -1,0 +1,96 @@
+import { posix } from 'node:path'
+import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
+import { getTerraformFileKind, isInTerragruntStackDirectory, type TerraformFileKind } from './file-names.ts'
+import { createRequirementScan, InitRequirements } from './requirement-scan.ts'
+import { scanRootRequirements } from './root-requirements.ts'
+import { getSourceTreeParentPath, type SourceDirectory } from './source-tree.ts'
+
+/*
+ * The rules by which the command finds the roots of a directory, and the mirror those of posted files.
+ */
+
+/** The kinds of files that make their directory a configuration. */
+const ROOT_FILE_KINDS: readonly TerraformFileKind[] = ['module', 'lock', 'stack', 'terragruntUnit', 'terragruntStack']
+
+/** A directory with configuration files: a root, unless it turns out to be a module of another. */
+export interface RootCandidate {
+  readonly path: string
+  readonly kinds: ReadonlySet<TerraformFileKind | undefined>
+  /** It has regular `.tf`, `.tofu` or lock files, and is not hidden. */
+  readonly isPlain: boolean
+}
+
+export interface ScannedRootCandidate extends RootCandidate {
+  /** For both clients together. */
+  readonly requirements: Pick<InitRequirements, 'called' | 'roots' | 'lockTargets'>
+}
+
+/** Undefined if the files of the directory make no configuration. */
+export function toRootCandidate(
+  path: string,
+  files: readonly { readonly name: string; readonly isLink?: boolean }[],
+): RootCandidate | undefined {
+  const kinds = new Set(files.map(({ name }) => getTerraformFileKind(name)))
+  if (!ROOT_FILE_KINDS.some((kind) => kinds.has(kind))) return undefined
+  const hasPlainFile = files.some(
+    ({ name, isLink }) => !isLink && /^(?:module|lock)$/.test(getTerraformFileKind(name) ?? ''),
+  )
+  return { path, kinds, isPlain: hasPlainFile && !/(?:^|\/)\./.test(path) }
+}
+
+/**
+ * Reads a directory as a root, to learn which others it calls.
+ * @throws the signal's abort reason
+ */
+export async function scanRootCandidate(
+  directory: SourceDirectory,
+  signal?: AbortSignal,
+): Promise<ScannedRootCandidate['requirements']> {
+  const requirements = new InitRequirements()
+  for (const client of ['terraform', 'tofu'] as const) {
+    const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
+    await scanRootRequirements(directory, { ...scan, requirements })
+  }
+  // The module calls would keep the scopes of every candidate in memory.
+  const { called, roots, lockTargets } = requirements
+  return { called, roots, lockTargets }
+}
+
+/** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */
+export function chooseRoots<Candidate extends ScannedRootCandidate>(candidates: readonly Candidate[]): Candidate[] {
+  const calledBy = (callers: readonly Candidate[]) =>
+    new Set(callers.flatMap(({ path, requirements }) => [...requirements.called].filter((called) => called !== path)))
+  const called = calledBy(candidates)
+  const roots = candidates.filter(
+    ({ path, kinds, requirements }) =>
+      !called.has(path) || kinds.has('lock') || requirements.roots.has(path) || (path === '' && kinds.has('module')),
+  )
+  // A directory that no root reaches is a root itself, such as directories that only call each other.
+  const reached = calledBy(roots)
+  return [...new Set([...roots, ...candidates.filter(({ path }) => !reached.has(path))])]
+}
+
+/**
+ * The best-effort roots. Only plain configuration is required: that of the top directory if it has any, otherwise the
+ * roots below it. Without any plain configuration, every root is required.
+ */
+export function listOptionalRoots(all: readonly RootCandidate[], roots: readonly ScannedRootCandidate[]): string[] {
+  const plain = new Set(all.filter(({ isPlain }) => isPlain).map(({ path }) => path))
+  if (plain.size === 0) return []
+  const called = new Set(roots.flatMap(({ requirements }) => [...requirements.called]))
+  const isRequired = ({ path, kinds, isPlain, requirements }: ScannedRootCandidate) => {
+    if (plain.has('')) return path === ''
+    return isPlain ? !called.has(path) || kinds.has('lock') : [...requirements.called].some((each) => plain.has(each))
+  }
+  return roots.filter((root) => !isRequired(root)).map(({ path }) => path)
+}
+
+/**
+ * The directories of the lock files that Terragrunt stacks keep for their units. `scanLockFilesAtOtherPaths` looks for
+ * them only among the roots, and would otherwise miss the versions locked by a unit whose path is unknown.
+ */
+export function listStackLockDirectories(files: readonly string[]): string[] {
+  return files
+    .filter((path) => isInTerragruntStackDirectory(path) && getTerraformFileKind(posix.basename(path)) === 'lock')
+    .map(getSourceTreeParentPath)
+}

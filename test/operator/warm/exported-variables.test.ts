@@ -1,0 +1,159 @@
+import fc from 'fast-check'
+import { afterEach, describe, expect, test, vi } from 'vitest'
+import { WarmRequest } from '../../../src/admin-api/warm.ts'
+import { scanDirectoryForWarm } from '../../../src/operator/warm/configuration-directory.ts'
+import { splitSourceCredentials } from '../../../src/operator/warm/source-credentials.ts'
+import { tempDirectoryWithFiles } from '../../server/in-house/in-house-fixture.ts'
+import { createWarmFixture, runWarmJob } from '../../server/operations/warm/warm-fixture.ts'
+import { expandInterpolationMarkers } from '../../terraform/hcl/scan-fixture.ts'
+
+type Texts = Record<string, string>
+
+const SECRET = 'hunter2'
+const NET = 'registry.example.test/acme/net/aws'
+const OUTER = 'registry.example.test/acme/outer/aws'
+const RELEASE = 'variable "release" {\n  default = "1.0.0"\n}\n'
+const callNet = (version: string) => `module "net" {\n  source = "${NET}"\n  version = ${version}\n}\n`
+const callSource = (source: string) => `module "other" {\n  source = ${source}\n}\n`
+const MAIN = RELEASE + callNet('var.release')
+const SETTINGS = 'variable "settings" {\n  type = map(string)\n}\n'
+const NOT_SENT = expect.stringMatching(/TF_VAR_\w+ is exported, but warm did not send its value/)
+
+afterEach(() => vi.unstubAllEnvs())
+
+async function send(files: Texts, exported: Texts, environment: Texts = {}) {
+  for (const [name, value] of Object.entries({ TF_VAR_password: SECRET, OTHER_TOKEN: SECRET, ...exported }))
+    vi.stubEnv(name, value)
+  const directory = await tempDirectoryWithFiles(expandInterpolationMarkers(files))
+  const sent = await scanDirectoryForWarm(directory, { recursive: true, exclude: [], environment })
+  expect(WarmRequest.safeParse(sent).error).toBeUndefined()
+  expect(JSON.stringify(sent)).not.toMatch(/hunter2|OTHER_TOKEN/i)
+  return sent
+}
+
+/** The versions of `NET` that a job fetches, and the reasons for what it does not cover. */
+async function warm(...args: Parameters<typeof send>) {
+  const fixture = createWarmFixture()
+  for (const version of ['1.0.0', '2.0.0', '3.0.0'])
+    fixture.modulesUpstream.publish('acme/net/aws', version, { 'main.tf': '' })
+  fixture.modulesUpstream.publish('acme/outer/aws', '1.0.0', { 'main.tf': MAIN })
+  const { job, outcomes } = await runWarmJob(fixture, { ...(await send(...args)), client: 'tofu' })
+  const versions = Object.keys(outcomes).flatMap((item) => (item.startsWith(NET) ? item.slice(NET.length + 1) : []))
+  return { versions, gaps: job.coverage?.notCovered.map(({ reason }) => reason) }
+}
+
+describe('warm chooses the version that init chooses', () => {
+  const unit = (text: string) => ({ 'main.tf': MAIN, 'terragrunt.hcl': text })
+  const envVars = 'extra_arguments "a" {\n  commands = ["init"]\n  env_vars = { TF_VAR_release = "2.0.0" }\n}\n'
+  const getEnv = { 'main.tf': MAIN, 'terragrunt.hcl': 'inputs = { release = get_env("TF_VAR_tag", "1.0.0") }' }
+  const object = { 'main.tf': SETTINGS + callNet('var.settings.release') }
+
+  test.each<[string, Texts, Texts, Texts?]>([
+    ['an exported variable over the default', { 'main.tf': MAIN }, { TF_VAR_release: '2.0.0' }],
+    ['an exported variable over inputs', unit('inputs = { release = "3.0.0" }'), { TF_VAR_release: '2.0.0' }],
+    ['an exported variable for get_env', getEnv, { TF_VAR_tag: '2.0.0' }],
+    ['an empty value', { 'main.tf': RELEASE + callNet('"2.0.0#{var.release}"') }, { TF_VAR_release: '' }],
+    ['one member of an object', object, { TF_VAR_settings: `{ release = "2.0.0", key = "${SECRET}" }` }],
+    ['a file over the variable', { 'main.tf': MAIN, 'a.auto.tfvars': 'release = "2.0.0"' }, { TF_VAR_release: SECRET }],
+    ['env_vars over the variable', unit(`terraform {\n${envVars}}`), { TF_VAR_release: SECRET }],
+    ['--env over the variable', { 'main.tf': MAIN }, { TF_VAR_release: SECRET }, { TF_VAR_release: '2.0.0' }],
+    ['-var over the variable', { 'main.tf': MAIN }, { TF_VAR_release: SECRET }, { TF_CLI_ARGS: '-var release=2.0.0' }],
+  ])('with %s, and sends no other value', async (_, files, exported, given = {}) => {
+    expect(await warm(files, exported, given)).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+})
+
+test('a called module that would use exported variables as a root does not decide what is sent', async () => {
+  const files = {
+    'main.tf': `${MAIN}module "m" {\n source = "./m"\n release = "./"\n name = "n"\n password = "1.0.0"\n}\n`,
+    'm/main.tf': callSource('"#{var.release}#{var.name}"') + callNet('var.password'),
+    'm/n/main.tf': '',
+  }
+  const { versions, gaps } = await warm(files, { TF_VAR_release: '2.0.0' })
+  expect([versions.sort(), gaps]).toEqual([['1.0.0', '2.0.0'], []])
+})
+
+describe('a value that only a remote module needs is not covered, and never replaced by a default', () => {
+  const callOuter = (release: string) => `module "outer" {\n  source = "${OUTER}"\n  release = ${release}\n}\n`
+  const UNIT = 'terraform {\n  source = "tfr:///acme/outer/aws?version=1.0.0"\n}\n'
+  const exported = { TF_VAR_release: '2.0.0', TF_VAR_settings: '{ own = "3.0.0", release = "2.0.0" }' }
+
+  test.each<[string, Texts]>([
+    ['an argument', { 'main.tf': RELEASE + callOuter('var.release') }],
+    ['an argument inside try', { 'main.tf': RELEASE + callOuter('try(var.release, "1.0.0")') }],
+    ['a member', { 'main.tf': SETTINGS + callNet('var.settings.own') + callOuter('var.settings.release') }],
+    ['the source of a unit', { 'terragrunt.hcl': UNIT }],
+  ])('%s', async (_, files) => {
+    const { versions, gaps } = await warm(files, exported)
+    expect(gaps).toEqual([NOT_SENT])
+    expect(versions).not.toContain('1.0.0')
+    expect(await warm(files, exported, exported)).toMatchObject({ gaps: [] })
+  })
+})
+
+describe('a value in the credentials of a source is never sent, and that source is not covered', () => {
+  const REPOSITORY = 'git.example.test/a/b.git'
+  const inModule = (source: string) => ({ 'main.tf': callSource(source) })
+  const fromEnv = `"git::https://#{upper(get_env("TF_VAR_password"))}@${REPOSITORY}"`
+  const generated = `module "m" { source = "git::https://#{upper(get_env("TF_VAR_password"))}@${REPOSITORY}" }`
+
+  test.each<[string, Texts, Texts?]>([
+    ['a user', inModule(`"git::https://#{var.password}@${REPOSITORY}"`)],
+    ['a password', inModule(`"git::https://ci:#{var.password}@${REPOSITORY}?ref=v1"`)],
+    ['a changed value', inModule(`format("git::https://ci:%s@${REPOSITORY}", upper(var.password))`)],
+    ['a key in the query', inModule(`"git::ssh://git@${REPOSITORY}?ref=v1&sshkey=#{var.password}"`)],
+    ['a whole source', inModule('var.url'), { TF_VAR_url: `git::https://${SECRET}@${REPOSITORY}` }],
+    ['a URL of which a part is used', inModule('split("@", var.url)[1]'), { TF_VAR_url: `https://ci:${SECRET}@a/b/c` }],
+    ['a source with an unknown part', inModule(`"git::https://#{var.password}@#{var.unset}"`)],
+    [
+      'a member',
+      { 'main.tf': SETTINGS + callSource(`"git::https://#{var.settings.key}@${REPOSITORY}"`) },
+      { TF_VAR_settings: `{ key = "${SECRET}" }` },
+    ],
+    [
+      'a local module, after another use of the value',
+      {
+        'main.tf': `${callNet('var.password == "" ? "1.0.0" : "2.0.0"')}module "m" {\n source = "./m"\n key = upper(var.password)\n}\n`,
+        'm/main.tf': callSource(`"git::https://#{var.key}@${REPOSITORY}"`),
+      },
+    ],
+    ['a unit', { 'terragrunt.hcl': `terraform {\n  source = ${fromEnv}\n}\n` }],
+    ['a stack', { 'terragrunt.stack.hcl': `unit "a" {\n  source = ${fromEnv}\n  path = "a"\n}\n` }],
+    [
+      'a generated file',
+      {
+        'terragrunt.hcl': `generate "a" {\n path = "a.tf"\n if_exists = "skip"\n contents = <<E\n${generated}\nE\n}\n`,
+      },
+    ],
+  ])('%s', async (_, files, exported = {}) => {
+    expect((await warm(files, exported)).gaps).toContainEqual(NOT_SENT)
+  })
+
+  test.each([
+    `"git::ssh://git@${REPOSITORY}?ref=#{var.release}"`,
+    '"git@git.example.test:a/b.git?depth=1&ref=net@#{upper(var.release)}"',
+    `"git::https://acme@${REPOSITORY}?ref=#{var.release == "" ? "main" : "stable"}"`,
+    `"git::https://#{var.password}@${REPOSITORY}?ref=#{var.release}"`,
+    `"git::ssh://#{lower("GIT")}@${REPOSITORY}?ref=#{upper(var.release)}"`,
+  ])('but a value elsewhere in %s is sent', async (source) => {
+    const { checkout } = await send(inModule(source), { TF_VAR_release: 'v2' })
+    expect(checkout?.environment).toMatchObject({ TF_VAR_release: 'v2' })
+  })
+
+  test('whatever characters a password has, no part of it counts as public', () => {
+    const separators = fc.string({ unit: fc.constantFrom(...'@:/?#&. '), maxLength: 3 })
+    const start = fc.constantFrom('git::https://', 'https://ci:', 'git::ssh://', '')
+    fc.assert(
+      fc.property(start, separators, fc.constantFrom('', '?ref=a@1'), (before, inside, query) => {
+        const { rest } = splitSourceCredentials(`${before}${SECRET}${inside}${SECRET}@${REPOSITORY}${query}`)
+        expect(rest).not.toContain(SECRET)
+        if (!inside.includes('?')) expect(rest).toContain(REPOSITORY + query)
+      }),
+    )
+  })
+})
+
+test('a needed value that is too long for the API is withheld', async () => {
+  const files = { 'main.tf': RELEASE + callNet('trimspace(var.release)') }
+  expect((await warm(files, { TF_VAR_release: '2.0.0'.padEnd(5_000) })).gaps).toEqual([NOT_SENT])
+})
