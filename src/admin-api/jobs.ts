@@ -65,7 +65,7 @@ export const WarmCoverage = z.object({
   notCoveredCount: z.int(),
   /** How many of those entries are about Git LFS pointers in a registry module, and so lack no item. */
   pointerCount: z.int().optional(),
-  /** How many failed items are needed only by optional roots and files. With `strict=false`, they fail nothing. */
+  /** How many failed items `strict=false` accepts: those of warnings, and of optional roots and files. */
   optionalFailures: z.int(),
   /** How many of the other failed items are sources that are not mirrored. Missing if there are none. */
   notMirrored: z.int().optional(),

@@ -93,7 +93,7 @@ describe.runIf(findGitHttpBackend())('git hosts', () => {
     ]
     const modules = urls.map((url, index) => `module "m${index}" { source = "git::${url}?ref=v1.0.0" }\n`)
     await using root = await TempSourceDirectory.create({ 'main.tf': modules.join('') })
-    const report = await run(mirror, 'warm', root.path)
+    const report = await run(mirror, 'warm', root.path, '--no-strict')
     expect(Array.from(report.matchAll(/main\.tf:(\d): .* bypasses the mirror/g), ([, line]) => line)).toEqual([
       '3',
       '4',
@@ -206,7 +206,7 @@ describe.runIf(findGitHttpBackend())('commits on no branch', () => {
     await using online = await startMirror(forge.options())
     await using sealed = await startMirror(forge.options({}, { mode: 'sealed' }))
     const file = join(online.directory, 'export.tar')
-    await run(online, 'warm', ITEM, ref)
+    await run(online, 'warm', ITEM, ref, '--no-strict')
     await run(online, 'export', file)
     await run(sealed, 'import', file)
     expect(await forge.checkOut(sealed, URL, { ref })).toBe('# loose')

@@ -268,7 +268,7 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     repository.git('checkout', '--quiet', 'main')
     await run('warm', '--module', source)
     repository.git('branch', '-D', 'feature')
-    await run('warm', '--module', source)
+    await run('warm', '--module', source, '--no-strict')
     await importFile(sealed, await exportRepository('squashed'))
     expect(await runAdminCommand(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
   })
