@@ -25,6 +25,8 @@ export interface ArchiveDownloadRequest {
   readonly open: () => Promise<ArchiveDownloadStream>
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
   readonly progress: InProgressArchiveDownload
+  /** True if clients can follow `progress`. It then keeps the file open, until the caller releases or fails it. */
+  readonly hasClients: boolean
   /** Ends the download with its reason. */
   readonly signal: AbortSignal
   /** False if stored bytes with the published digest must not stand in for a download. */
@@ -73,7 +75,7 @@ async function download(request: ArchiveDownloadRequest, parts: ArchiveDownloadP
     const archive = await request.open()
     request.onOpen(incoming, archive.size)
     const { archiveUrl, digest } = published
-    const streamed = canStreamEarly(published, parts) ? progress : undefined
+    const streamed = request.hasClients && canStreamEarly(published, parts) ? progress : undefined
     const begin = (): void => {
       progress.arrived = { bytes: 0, size: archive.size }
       streamed?.begin({ incoming, name, archiveUrl, digest, size: archive.size })

@@ -101,7 +101,7 @@ export async function fetchAndCacheArchive(
 export async function verifyAndStoreArchive(
   id: PackageId,
   published: ReleasePackage,
-  source: Pick<ArchiveDownloadRequest, 'open' | 'mayReuse' | 'progress' | 'signal'>,
+  source: Pick<ArchiveDownloadRequest, 'open' | 'mayReuse' | 'progress' | 'hasClients' | 'signal'>,
   parts: ProviderArchiveFetchParts,
 ): Promise<ProviderArchiveRecord | undefined> {
   const { holds, fleet, hashes } = parts
@@ -146,8 +146,9 @@ async function tryDownload(
   const { progress, signal, previous } = fetch
   const open = () => openAtOrigin(id, published, fetch, parts)
   const mayReuse = () => mayReuseStoredBlob(id, published, signal, parts)
+  const source = { open, mayReuse, progress, hasClients: true, signal }
   try {
-    return { record: await verifyAndStoreArchive(id, published, { open, mayReuse, progress, signal }, parts) }
+    return { record: await verifyAndStoreArchive(id, published, source, parts) }
   } catch (error) {
     if (previous === undefined && !signal.aborted && mayBeOutdated(error, published)) return { error }
     addRepublishAdvice(error, id, parts)

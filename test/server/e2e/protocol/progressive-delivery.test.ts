@@ -1,4 +1,5 @@
 import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
@@ -6,7 +7,9 @@ import { refreshProviderVersion } from '../../../fixtures/admin-client.ts'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { openDownload, type StreamingDownload } from '../../../fixtures/download.ts'
 import { type BlobWriteStep, FullDiskSimulator } from '../../../fixtures/full-disk.ts'
+import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror, type TestMirrorOptions } from '../../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
@@ -301,4 +304,13 @@ test('an unsigned archive is not streamed before it is completely downloaded and
   expect(origin.requests.some(({ kind, outcome }) => kind === 'archive' && outcome === 'answered')).toBe(true)
   expect(download.headers.etag).toBeDefined()
   expect((await download.end).complete).toBe(true)
+})
+
+test('an import leaves its archive closed, so that a full cache can evict it', async () => {
+  await using full = await startProgressive({ config: { archives: { delivery: 'progressive', maxSize: '1550kB' } } })
+  await requestArchive(mirror)
+  const file = join(full.directory, 'export.tar')
+  expect((await runAdminCommand(mirror, 'export', file, `${REGISTRY_HOST}/${provider} 1.0.0`)).code).toBe(0)
+  await runAdminCommand(full, 'import', file)
+  await expect.poll(() => full.logText).toContain('evicted to make space')
 })
