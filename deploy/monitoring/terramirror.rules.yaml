@@ -97,8 +97,8 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Pinned items fill Terramirror's cache
-          description: "{{ $labels.instance }} cannot evict enough, so its next download will fail. Delete a pin set, or raise archives.maxSize and restart the mirror."
+          summary: Pinned items and only copies fill Terramirror's cache
+          description: "{{ $labels.instance }} has no room for other items, so it evicts them at once or rejects their downloads. Delete a pin set, remove old only copies with terramirror purge --unpinned --unused-for 90d, or give the cache more space."
           runbook: docs/monitoring.md#terramirrorcachefullofpins
 
       - alert: TerramirrorEvictsAllTheTime

@@ -135,8 +135,10 @@ function checkCache(statistics: unknown): DoctorFinding[] {
     findings.push(report.warning(`the last warm of the pin set "${name}" failed, so the set may lack items`, remedy))
   }
   if (isFullOfPins) {
-    const remedy = 'Delete a set that "terramirror pin list" shows, or raise archives.maxSize and restart the mirror.'
-    findings.push(report.warning('pinned items fill archives.maxSize, so new downloads fail', remedy))
+    const remedy =
+      'Delete a set that "terramirror pin list" shows, remove old only copies with "terramirror purge --unpinned --unused-for 90d", or give the cache more space.'
+    const text = 'pinned items and only copies fill the cache, so other items are evicted at once or fail to download'
+    findings.push(report.warning(text, remedy))
   }
   for (const { host, error } of failingDownloadHosts) {
     const remedy = "Check that host's status page, and your firewall. Meanwhile, only its cached items install."

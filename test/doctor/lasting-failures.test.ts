@@ -46,7 +46,7 @@ test('doctor warns once pins fill the cache, and still exits with 0', async () =
   for (const pin of ['one', 'two']) await warmWithPin(mirror, pin)
   expect(await readWarnings(mirror, 'cache')).toBe('')
   await warmWithPin(mirror, 'three')
-  expect(await readWarnings(mirror, 'cache')).toMatch(/pinned items fill archives\.maxSize.*terramirror pin list/)
+  expect(await readWarnings(mirror, 'cache')).toMatch(/only copies fill the cache.*terramirror pin list.*--unused-for/)
 })
 
 test('doctor warns about a pin set whose last warm failed, names the job, and still exits with 0', async () => {

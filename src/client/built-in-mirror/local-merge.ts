@@ -16,6 +16,9 @@ import { GROUP_READABLE_MODES, OWNER_ONLY_MODES } from '../../server/store/disk/
 
 const releaseSchema = z.object({ platforms: z.record(z.string(), z.object({ digest: z.string() })) })
 
+/** These directories have what the origins said last. */
+const NEWER_WINS = ['metadata', join('records', 'only-copies')]
+
 interface Merge {
   readonly from: string
   readonly to: string
@@ -72,9 +75,10 @@ async function addDirectory(merge: Merge, path: string): Promise<void> {
   const entries = await fallbackIfFileMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
   const isRelease = path.startsWith('records') && entries.some(({ name }) => name === 'release.json')
   if (isRelease && !(await addRelease(merge, path))) return
+  const takesNewer = NEWER_WINS.some((directory) => path.startsWith(directory))
   for (const entry of entries) {
     const child = join(path, entry.name)
-    if (entry.isFile()) await addFile(merge, child, path.startsWith('metadata') && (await isNewer(merge, child)))
+    if (entry.isFile()) await addFile(merge, child, takesNewer && (await isNewer(merge, child)))
     else if (path.startsWith('git') && entry.name.endsWith('.git')) await addRepository(merge, child)
     else if (entry.isDirectory()) await addDirectory(merge, child)
   }

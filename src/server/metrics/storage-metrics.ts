@@ -73,7 +73,7 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     })
     this.fullOfPins = new Gauge({
       name: 'terramirror_cache_full_of_pins',
-      help: '1 if pinned items fill archives.maxSize, so that new downloads fail; otherwise 0. Always 0 in a fleet.',
+      help: '1 if pinned items and only copies, which cannot be fetched again, leave no room for other items; otherwise 0. Always 0 in a fleet.',
       registers,
     })
     this.#evictedItems = new Counter({

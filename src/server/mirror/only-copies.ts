@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { isMirrorError, isMissingRefError } from '../../base/errors.ts'
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import type { Log } from '../../base/log.ts'
 import { type ItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
@@ -33,6 +34,8 @@ export interface OnlyCopyStore {
 
 export interface OnlyCopyTrackerParts {
   readonly store: OnlyCopyStore
+  /** In a fleet, the tracker of this replica's directory. It gets the same observations, and needs no bucket. */
+  readonly local: OnlyCopyTracker | undefined
   readonly sources: AllowedUpstreamSources
   readonly peekList: (item: ItemAddress) => Promise<CachedVersionListState<OriginVersionList>>
   readonly log: Log
@@ -42,30 +45,29 @@ export interface OnlyCopyTrackerParts {
 export class OnlyCopyTracker implements OnlyCopyLookup {
   readonly #parts: OnlyCopyTrackerParts
   readonly #serial = new KeyedMutex()
-  /** What `findCause` has found since the origin last responded, by address. */
-  readonly #known = new Map<string, WeakSet<CachedItem>>()
+  /** What `check` has found since the origin last responded, by address. */
+  readonly #known = new Map<string, WeakMap<CachedItem, boolean>>()
 
   constructor(parts: OnlyCopyTrackerParts) {
     this.#parts = parts
   }
 
-  isKnown(item: CachedItem): boolean {
-    return this.#known.get(addressOf(item.name))?.has(item) === true
+  peek(item: CachedItem): boolean | undefined {
+    return this.#known.get(addressOf(item.name))?.get(item)
   }
 
-  async findCause(item: CachedItem): Promise<string | undefined> {
-    const address = addressOf(item.name)
-    const known = this.#known.get(address) ?? new WeakSet()
-    this.#known.set(address, known)
-    const cause = await this.#readCause(item)
-    if (cause !== undefined) known.add(item)
-    return cause
+  async check(item: CachedItem): Promise<boolean> {
+    const known = getOrCompute(this.#known, addressOf(item.name), () => new WeakMap())
+    const isOnlyCopy = await this.#read(item)
+    known.set(item, isOnlyCopy)
+    return isOnlyCopy
   }
 
   async observeList(address: string, response: OriginListResponse): Promise<void> {
     const item = parseFullItemAddress(address)
     const listed = this.#listedVersions(item, response)
     if (listed === undefined) return
+    await this.#parts.local?.observeList(address, response)
     await this.#change(address, async (marks) => {
       for (const version of await this.#parts.store.versions(item)) marks[version] = 'withdrawn'
       for (const version of listed) delete marks[version]
@@ -73,9 +75,14 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
   }
 
   /** Records what became of the archives of the version `name`. Without a cause, the origin has them. */
-  observeFiles(name: string, archives: readonly { digest: string }[], cause?: 'withdrawn' | 'replaced'): Promise<void> {
+  async observeFiles(
+    name: string,
+    archives: readonly { digest: string }[],
+    cause?: 'withdrawn' | 'replaced',
+  ): Promise<void> {
     const [address = '', version] = name.split(' ')
-    return this.#change(address, async (marks) => {
+    await this.#parts.local?.observeFiles(name, archives, cause)
+    await this.#change(address, async (marks) => {
       for (const key of Object.keys(marks)) if (key.startsWith(`${version} `)) delete marks[key]
       if (cause !== undefined) for (const { digest } of archives) marks[`${version} ${digest}`] = cause
     })
@@ -114,19 +121,19 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     }
   }
 
-  async #readCause({ name, digest, cachedAt }: CachedItem): Promise<string | undefined> {
+  async #read({ name, digest, cachedAt }: CachedItem): Promise<boolean> {
     const { store, peekList } = this.#parts
     const id = parseItemName(name)
-    if (id === undefined) return undefined
+    if (id === undefined) return false
     const packageId = toPackageId(id)
     const published = packageId && (await store.release(packageId))?.platforms[formatPlatform(packageId.platform)]
-    if (published && 'lockFile' in published.authentication) return 'verified only by a lock file'
+    if (published && 'lockFile' in published.authentication) return true
     const marks = await store.read(toKey(addressOf(name)))
-    if (marks !== undefined) return marks[id.version] ?? marks[`${id.version} ${digest}`]
+    if (marks !== undefined) return id.version in marks || `${id.version} ${digest}` in marks
     // 1.0 wrote no marks, but its last list shows what it noticed.
     const { found } = await peekList(id)
     const listed = found && found.at >= cachedAt ? this.#listedVersions(id, found) : undefined
-    return listed?.includes(id.version) === false ? 'withdrawn' : undefined
+    return listed?.includes(id.version) === false
   }
 
   /** Programs need no list, and a parent also hides versions to ban them. */

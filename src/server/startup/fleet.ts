@@ -2,6 +2,7 @@ import { hostname } from 'node:os'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PackageId } from '../cache/item-name.ts'
 import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 import { PinnedCopyEvictor } from '../cache/space/pinned-copy-evictor.ts'
@@ -22,6 +23,7 @@ import { ModuleBucketSync } from '../fleet/module-sync.ts'
 import { createFleetProviderAdapter, createSharedProviderVersionLists } from '../fleet/provider-sharing.ts'
 import { ReleaseBucketSync } from '../fleet/release-sync.ts'
 import { listItemsRemovedFromBucket } from '../fleet/removed-items.ts'
+import { ReplicaOnlyCopyLookup } from '../fleet/replica-only-copies.ts'
 import { BUCKET_GIT_RECORD_SUMMARIZER } from '../fleet/repository-sharing.ts'
 import { saveItemInBucket } from '../fleet/saved-items.ts'
 import { copyAuditLineToBucket, createSharedActivityStore } from '../fleet/shared-activity.ts'
@@ -104,9 +106,8 @@ export function createFleetServices(
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits, onlyCopies })
   const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
   const pinnedCopies = new PinnedCopyEvictor({ log })
-  pinnedCopies.addSource(() =>
-    infrastructure.evictor.listPinnedCopies((item) => saveItemInBucket(item, { store, kinds })),
-  )
+  const saveInBucket = (item: CachedItem) => saveItemInBucket(item, { store, kinds })
+  pinnedCopies.addSource(() => infrastructure.evictor.listPinnedCopies(saveInBucket))
   infrastructure.space.ledger.setPinnedCopyEvictor(pinnedCopies)
   const replica = hostname()
   return {
@@ -120,6 +121,7 @@ export function createFleetServices(
     moduleVersions: versions.module,
     history: new SharedVersionDateStore(parts),
     onlyCopyStore: createSharedOnlyCopyStore(store, kinds),
+    unlessInBucket: (local: OnlyCopyLookup) => new ReplicaOnlyCopyLookup({ local, saveInBucket, log }),
     issuerKeys: createSharedIssuerKeyStore(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),

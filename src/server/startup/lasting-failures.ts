@@ -30,9 +30,10 @@ export function registerLastingFailureMetrics(mirror: AssembledMirror): void {
   })
 }
 
-/** A replica can evict its pinned copies. */
-async function isFullOfPins({ fleet, space, inventory, pins, git }: AssembledMirror): Promise<boolean> {
+/** A replica can evict whatever the bucket has. */
+async function isFullOfPins(mirror: AssembledMirror): Promise<boolean> {
+  const { fleet, space, inventory, pins, onlyCopies, derived, git } = mirror
   if (fleet !== undefined) return false
   const listRepositories = async () => (await git?.operations.all()) ?? []
-  return await isCacheFullOfPins({ ledger: space.ledger, inventory, pins, listRepositories })
+  return await isCacheFullOfPins({ ledger: space.ledger, inventory, pins, onlyCopies, derived, listRepositories })
 }

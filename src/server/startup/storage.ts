@@ -159,11 +159,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanBlobSweeper({ ...common, blobs })
   const evictor = new CacheEvictor({ ...common, usage, pins, removal, orphans, shutdown })
-  space.ledger.setEvictor(
-    (options) => evictor.evict(options),
-    derived,
-    (options) => evictor.evictLast(options),
-  )
+  space.ledger.setEvictor((options) => evictor.evict(options), derived)
   return {
     blobs,
     /** Undefined without `seedInPlace`. */

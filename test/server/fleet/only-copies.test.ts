@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
-import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtempDisposable, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
@@ -9,9 +10,10 @@ import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
-import { listLocallyCachedItems } from './fleet-client.ts'
+import { expectAdminSuccess, listLocallyCachedItems, waitForFinishedJob } from './fleet-client.ts'
 import { LINUX_PLATFORM, NET_MODULE, publishNetModule } from './fleet-fixture.ts'
 import { openFleetWithClock } from './fleet-with-clock.ts'
 
@@ -32,21 +34,7 @@ const refresh = (mirror: TestMirror, name: string, more: object = { version: '1.
 const short = (item: unknown) => String(item).replace(/.*acme\/| 1\.0\.0.*/g, '')
 const cachedNames = async (mirror: TestMirror) => (await listLocallyCachedItems(mirror)).map(short).sort()
 
-function lostItems({ logLines }: TestMirror) {
-  const warnings = logLines.filter(({ msg }) => String(msg).startsWith('evicted the only copy'))
-  return Object.fromEntries(warnings.map(({ items, cause }) => [short(items), cause]))
-}
-
-const ONLY_COPIES = {
-  dropped: 'withdrawn',
-  locked: 'verified only by a lock file',
-  'net/aws': 'withdrawn',
-  'net/aws 2.0.0': 'replaced',
-  nodownload: 'withdrawn',
-  nosums: 'withdrawn',
-  replaced: 'replaced',
-  unlisted: 'withdrawn',
-}
+const ONLY_COPIES = ['dropped', 'locked', 'net/aws', 'net/aws 2.0.0', 'nodownload', 'nosums', 'replaced', 'unlisted']
 
 /** Caches `ONLY_COPIES`, then items whose cause has ended or was only an outage, and finally a large one. */
 async function fill(origin: TestOrigin, mirror: TestMirror): Promise<void> {
@@ -98,20 +86,40 @@ async function importWithLockFile(origin: TestOrigin, mirror: TestMirror, name: 
 describe('a single mirror', () => {
   const limitedTo = (maxSize: string) => ({ config: { archives: { maxSize } } })
 
-  test('evicts only copies last after a restart, warns about each, and queries no origin', async () => {
+  test('evicts all but the only copies for either limit, also after a restart, and queries no origin', async () => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin })
     await fill(origin, mirror)
     await mirror.stop()
     await rm(join(mirror.dataDir, 'metadata'), { recursive: true })
     const requests = origin.requests.length
-    await using small = await startMirror({ origin, directory: mirror.directory, ...limitedTo('1MB') })
-    await expect.poll(() => cachedNames(small)).toEqual(Object.keys(ONLY_COPIES))
-    await small.stop()
-    expect(lostItems(small)).toEqual({})
     await using tiny = await startMirror({ origin, directory: mirror.directory, ...limitedTo('1kB') })
-    await expect.poll(() => lostItems(tiny)).toEqual(ONLY_COPIES)
+    await expect.poll(() => cachedNames(tiny)).toEqual(ONLY_COPIES)
+    await tiny.stop()
     expect(origin.requests).toHaveLength(requests)
+
+    const config = { archives: { minFree: '1000TB' } }
+    await using full = await startMirror({ origin, directory: mirror.directory, config })
+    await publish(origin, 'new')
+    expect((await full.archive('acme/new', '1.0.0', LINUX_PLATFORM)).status).toBe(507)
+    expect(await cachedNames(full)).toEqual(ONLY_COPIES)
+  })
+
+  test('rejects a download rather than evict an only copy, and names a purge that makes room', async () => {
+    await using origin = await startOrigin()
+    const clock = new TestClock()
+    await using mirror = await startMirror({ origin, now: clock.now, ...limitedTo('2MB') })
+    for (const name of ['one', 'two']) await importWithLockFile(origin, mirror, name, { archiveBytes: 1_000_000 })
+    await publish(origin, 'new')
+    const download = () => mirror.archive('acme/new', '1.0.0', LINUX_PLATFORM)
+    const { error } = (await download()).json()
+    expect(error).toMatch(/2(\.\d+)? MB are pinned or are only copies/)
+    expect(await cachedNames(mirror)).toEqual(['one', 'two'])
+
+    clock.advance(91 * 24 * 3_600_000)
+    const remedy = /"terramirror (purge [^"]*)"/.exec(error)?.[1] ?? ''
+    expect((await runAdminCommand(mirror, ...remedy.split(' '), '--yes')).code).toBe(0)
+    expect((await download()).status).toBe(200)
   })
 
   test('keeps an only copy through parallel downloads, and one that cannot fit beside it', async () => {
@@ -157,24 +165,38 @@ describe('a single mirror', () => {
     for (const text of ['was moved', 'could not check']) await expect.poll(() => mirror.logText).toContain(text)
     await mirror.stop()
     await using tiny = await startMirror({ origin, directory: mirror.directory, ...limitedTo('1kB') })
-    await expect.poll(() => lostItems(tiny)).toEqual({ 'moved/aws': 'replaced', 'deleted/aws': 'withdrawn' })
+    await expect.poll(() => cachedNames(tiny)).toEqual(['deleted/aws', 'moved/aws'])
   })
 })
 
-test('a new replica evicts only copies from the bucket last, and warns about each', async () => {
+test("only copies outlast a bucket's limits, and leave a replica's disk only once the bucket has them", async () => {
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'test-only-copies-'))
   await using testbed = await openFleetWithClock()
   const { fleet, advance } = testbed
-  const user = await fleet.start()
+  const user = await fleet.start({ directory: directory.path })
   await fill(fleet.origin, user)
   await user.restart()
-  await advance(3_600_000, user)
-  const small = await fleet.start({ shared: { maxSize: '1MB' } })
-  await expect.poll(() => cachedNames(user)).toEqual(Object.keys(ONLY_COPIES))
-  await expect.poll(() => fleet.objects('blobs/')).toHaveLength(Object.keys(ONLY_COPIES).length)
-  expect(lostItems(small)).toEqual({})
-  await advance(3_600_000, user)
-  const tiny = await fleet.start({ shared: { maxSize: '1B' } })
-  await expect.poll(() => lostItems(tiny)).toEqual(ONLY_COPIES)
+  const cleaner = await fleet.start({ shared: { maxSize: '1B', maxAge: '1h' } })
+  const cleanUp = async () =>
+    waitForFinishedJob(cleaner, (await expectAdminSuccess(cleaner, 'POST /verify', { repair: true })).id)
+  // The first cleanup starts to count the age.
+  await cleanUp()
+  await advance(3 * 3_600_000, cleaner)
+  await cleanUp()
+  await expect.poll(() => cachedNames(user)).toEqual(ONLY_COPIES)
+  await expect.poll(() => fleet.objects('blobs/')).toHaveLength(ONLY_COPIES.length)
+
+  for (const replica of [user, cleaner]) await replica[Symbol.asyncDispose]()
+  for (const name of await fleet.objects('blobs/')) await fleet.bucket.delete(name)
+  const tiny = await fleet.start({ directory: directory.path, config: { archives: { maxSize: '1kB' } } })
+  await expect.poll(() => cachedNames(tiny)).toEqual([])
+  const other = await fleet.start()
+  await fleet.origin.stop()
+  for (const name of ONLY_COPIES) {
+    const [module, version = '1.0.0'] = name.split(' ')
+    if (module === 'net/aws') await fetchModuleFiles(other, NET_MODULE, version)
+    else expect((await other.archive(`acme/${name}`, version, LINUX_PLATFORM)).status, name).toBe(200)
+  }
 })
 
 test('the first warm at any replica warns of a withdrawn version, but not of one that is newer than its list', async () => {

@@ -1,5 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest'
 import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
+import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
@@ -25,7 +26,7 @@ const TITLES = {
   TerramirrorDownloadHostFailing: 'Downloads from 127.0.0.1',
   TerramirrorBucketFailing: 'The bucket is failing',
   TerramirrorPinnedWarmFailed: 'The last warm of the pin set nightly failed',
-  TerramirrorCacheFullOfPins: 'Pinned items fill the cache',
+  TerramirrorCacheFullOfPins: 'Pinned items and only copies fill the cache',
 }
 /** No case has a file that fails verification, so that alert must stay silent. */
 const ALERTS = [...Object.keys(TITLES), 'TerramirrorVerificationRefused']
@@ -115,6 +116,13 @@ async function failPinnedWarm(mirror: TestMirror): Promise<string> {
 async function pinLargeArchives(mirror: TestMirror, count: number): Promise<void> {
   for (let index = 0; index < count; index++)
     expect(await warm(mirror, [await publish(LARGE)], { pin: `set${index}` })).toBe(true)
+}
+
+async function cacheOnlyCopy(mirror: TestMirror, archiveBytes: number): Promise<void> {
+  const provider = await publish({ archiveBytes })
+  expect(await download(mirror, provider)).toBe(200)
+  origin.withdraw(provider)
+  await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: `${REGISTRY_HOST}/${provider}` } })
 }
 
 async function readConsoleTitles(mirror: TestMirror): Promise<string[]> {
@@ -243,6 +251,23 @@ const FAILURES: readonly [name: string, alert: keyof typeof TITLES, provoke: () 
       return { mirror, repair: () => expectAdminSuccess(mirror, 'DELETE /pins/set0') }
     },
   ],
+  [
+    'a pin and an only copy that fill the cache without a 507, until a purge of unused items',
+    'TerramirrorCacheFullOfPins',
+    async () => {
+      const mirror = await start(SMALL_CACHE)
+      await pinLargeArchives(mirror, 1)
+      await cacheOnlyCopy(mirror, 1_850_000)
+      return {
+        mirror,
+        repeat: async () => expect(await download(mirror, await publish())).toBe(200),
+        async repair() {
+          const { code, stderr } = await runAdminCommand(mirror, 'purge', '--unpinned', '--unused-for', '30m', '--yes')
+          expect(code, stderr).toBe(0)
+        },
+      }
+    },
+  ],
 ]
 
 async function missArchives(status: number): Promise<Situation> {
@@ -321,6 +346,7 @@ const EVERYDAY_EVENTS: readonly [name: string, arrange: () => Promise<Situation>
     async () => {
       const mirror = await start(SMALL_CACHE)
       await pinLargeArchives(mirror, 1)
+      await cacheOnlyCopy(mirror, 700_000)
       return { mirror, repeat: async () => expect(await download(mirror, await publish(LARGE))).toBe(200) }
     },
   ],

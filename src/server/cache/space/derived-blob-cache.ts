@@ -53,6 +53,11 @@ export class DerivedBlobCache implements EvictFirstBlobs {
     }
   }
 
+  /** The size of all derived blobs. */
+  get bytes(): number {
+    return sumOf([...this.#known.values()].map(({ size }) => size))
+  }
+
   get almostFree(): number {
     this.#forgetClosed()
     return sumOf(this.#deleted.values())

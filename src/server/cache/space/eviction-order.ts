@@ -2,15 +2,12 @@ import { setImmediate } from 'node:timers/promises'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../inventory/cached-item.ts'
 
-export const ONLY_COPY_EVICTED =
-  'evicted the only copy of an item, which its origin may not serve again; if clients need it, import it from a backup and pin it'
-
-/** Finds the items that cannot be fetched again. */
+/** Finds the only copies: items that cannot be fetched again, and are therefore never evicted. */
 export interface OnlyCopyLookup {
-  /** Undefined if the origin has the item, as far as the mirror has noticed. Reads records. */
-  findCause(item: CachedItem): Promise<string | undefined>
-  /** True if `findCause` has found a cause that still applies. */
-  isKnown(item: CachedItem): boolean
+  /** False if the item can be fetched again, as far as the mirror has noticed. Reads records. */
+  check(item: CachedItem): Promise<boolean>
+  /** What `check` has last found. Undefined if the item was not checked, or if the result may have changed. */
+  peek(item: CachedItem): boolean | undefined
 }
 
 /** A blob that may be evicted. */
@@ -26,8 +23,8 @@ export interface EvictionScanResult {
   readonly candidates: EvictionCandidate[]
   /** True if more could be evicted once it is no longer in use. */
   readonly isBusy: boolean
-  /** The bytes that pin sets protect. */
-  readonly pinned: number
+  /** The bytes of pinned items and of known only copies. */
+  readonly kept: number
 }
 
 /** The information about items that a scan needs. */
@@ -35,8 +32,8 @@ export interface EvictionItemLookups {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]
   lastUsed(item: CachedItem): number
-  isPinned(item: CachedItem): boolean
-  isSpared?(item: CachedItem): boolean
+  /** True for a pinned item, and for a known only copy. */
+  isKept(item: CachedItem): boolean
   isBusy(item: CachedItem): boolean
 }
 
@@ -49,7 +46,7 @@ const ITEMS_PER_TICK = 1_000
 
 /**
  * Finds the least recently used blobs. A blob that several items share counts once. It has the latest use of those
- * items, and is pinned if any of them is.
+ * items, and is kept if any of them is.
  */
 export async function findEvictionCandidates(
   items: readonly CachedItem[],
@@ -58,18 +55,17 @@ export async function findEvictionCandidates(
 ): Promise<EvictionScanResult> {
   let candidates: EvictionCandidate[] = []
   let isBusy = false
-  let pinned = 0
+  let kept = 0
   for (const [index, item] of items.entries()) {
     if (index % ITEMS_PER_TICK === ITEMS_PER_TICK - 1) await setImmediate()
     const { digest, size } = item
     const owners = lookups.ownersOf(item)
     // Looks at each blob once. Items that were deleted meanwhile have no owners.
     if (owners[0]?.name !== item.name) continue
-    if (owners.some((owner) => lookups.isPinned(owner))) {
-      pinned += size
+    if (owners.some((owner) => lookups.isKept(owner))) {
+      kept += size
       continue
     }
-    if (owners.some((owner) => lookups.isSpared?.(owner))) continue
     if (owners.some((owner) => lookups.isBusy(owner))) {
       isBusy = true
     } else {
@@ -77,7 +73,7 @@ export async function findEvictionCandidates(
       if (candidates.length >= 2 * limit) candidates = oldest(candidates, limit)
     }
   }
-  return { candidates: oldest(candidates, limit), isBusy, pinned }
+  return { candidates: oldest(candidates, limit), isBusy, kept }
 }
 
 /** Removes enough candidates from the start of the list to total `bytes`, up to `MAX_BATCH_SIZE`. */

@@ -10,8 +10,8 @@ export interface EvictionResult {
   readonly isLoading?: boolean
   /** Why loading cannot finish. */
   readonly failure?: Error
-  /** The bytes that pin sets protect. */
-  readonly pinned: number
+  /** The bytes of pinned items and of known only copies. */
+  readonly kept: number
 }
 
 /**
@@ -19,9 +19,6 @@ export interface EvictionResult {
  * @throws MirrorError `STORAGE_FAILED`
  */
 export type EvictFunction = (options: { urgent: boolean; bytes: number }) => Promise<EvictionResult>
-
-/** See `CacheEvictor.evictLast`. */
-export type LastEvictFunction = (options: { bytes: number; mayWait: boolean }) => Promise<number>
 
 /** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
 export interface NonArchiveEvictors {
@@ -44,19 +41,16 @@ export interface EvictFirstBlobs {
 interface TrimOptions {
   /** Measures by how many bytes usage is above a water mark. */
   readonly excess: (mark: 'high' | 'low') => Promise<number>
-  /** The bytes above the limit itself. A water mark is no reason to lose an only copy. */
-  readonly overLimit: () => number
-  /** The same for `maxSize` alone. */
+  /** The bytes above `maxSize` itself. A water mark is no reason to evict a pinned copy. */
   readonly overMaxSize: () => number
   readonly mayContinue: () => boolean
 }
 
 /** The ways to free space, in the order in which they are tried. Until they are set, nothing can be evicted. */
 export class EvictorChain {
-  archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, pinned: 0 })
+  archives: EvictFunction = async () => ({ freed: 0, mayFreeMore: false, kept: 0 })
   others: NonArchiveEvictors | undefined
   evictFirstBlobs: EvictFirstBlobs | undefined
-  onlyCopies: LastEvictFunction | undefined
   /** Only in a fleet. */
   pinnedCopies: PinnedCopyEvictor | undefined
   readonly #mayEvictItems: () => boolean
@@ -75,18 +69,13 @@ export class EvictorChain {
   readonly evict: EvictFunction = async (options) => {
     const { others, evictFirstBlobs } = this
     const freed = evictFirstBlobs && (await evictFirstBlobs.evict())
-    if (freed) return { freed, mayFreeMore: true, pinned: 0 }
-    if (!this.#mayEvictItems()) return { freed: 0, mayFreeMore: false, pinned: 0 }
+    if (freed) return { freed, mayFreeMore: true, kept: 0 }
+    if (!this.#mayEvictItems()) return { freed: 0, mayFreeMore: false, kept: 0 }
     if (others === undefined) return await this.archives(options)
     const first = await others.first()
-    if (first > 0) return { freed: first, mayFreeMore: true, pinned: 0 }
+    if (first > 0) return { freed: first, mayFreeMore: true, kept: 0 }
     const eviction = await this.archives(options)
     return eviction.freed > 0 || eviction.isLoading ? eviction : { ...eviction, freed: await others.last() }
-  }
-
-  readonly evictOnlyCopies: LastEvictFunction = async (options) => {
-    if (!this.#mayEvictItems()) return 0
-    return (await this.onlyCopies?.(options)) ?? 0
   }
 
   /** See `PinnedCopyEvictor.evict`. */
@@ -96,7 +85,7 @@ export class EvictorChain {
   }
 
   /** Evicts until usage has fallen from the high to the low water mark. Does nothing while an earlier call runs. */
-  async trim({ excess, overLimit, overMaxSize, mayContinue }: TrimOptions): Promise<void> {
+  async trim({ excess, overMaxSize, mayContinue }: TrimOptions): Promise<void> {
     if (this.#isTrimming) return
     this.#isTrimming = true
     try {
@@ -107,9 +96,8 @@ export class EvictorChain {
         if (bytes <= 0) return
         const eviction = await this.evict({ urgent: false, bytes })
         freed = eviction.freed
-        if (freed > 0 || overLimit() <= 0 || this.others?.isBusy?.()) continue
-        if (!eviction.mayFreeMore && !eviction.isLoading) await this.evictPinnedCopies(overMaxSize, { mayWait: true })
-        freed = await this.evictOnlyCopies({ bytes: overLimit(), mayWait: true })
+        const mayFreeOthers = freed > 0 || eviction.mayFreeMore || eviction.isLoading || this.others?.isBusy?.()
+        if (!mayFreeOthers && mayContinue()) await this.evictPinnedCopies(overMaxSize, { mayWait: true })
       }
     } finally {
       this.#isTrimming = false

@@ -12,7 +12,6 @@ import {
   type EvictionItemLookups,
   type EvictionScanResult,
   findEvictionCandidates,
-  ONLY_COPY_EVICTED,
   type OnlyCopyLookup,
   takeEvictionBatch,
 } from './eviction-order.ts'
@@ -45,23 +44,23 @@ export interface CacheEvictorParts {
 }
 
 interface ScanOptions {
-  /** Includes the items that cannot be fetched again. */
-  readonly onlyCopies?: boolean
+  /** Also includes only copies, because the caller makes sure that the bucket has whatever it evicts. */
   readonly despitePins?: boolean
   readonly limit?: number
 }
 
 /**
- * Evicts the least recently used items and, in the background, orphans (blobs without a record). It skips items that
- * are pinned, being read or being stored, but disconnects slow clients if a download is waiting for space.
+ * Evicts the least recently used items and, in the background, orphans (blobs without a record). It never evicts pinned
+ * items or only copies. It skips items that are being read or stored, but disconnects slow clients if a download is
+ * waiting for space.
  * Release records stay, so an archive that is fetched again must have the same digest.
  */
 export class CacheEvictor {
-  /** `evict` skips these items. Unset in a fleet, where the bucket has another copy. */
+  /** Set once the use cases exist. */
   onlyCopies: OnlyCopyLookup | undefined
   readonly #parts: CacheEvictorParts
   readonly #mutex = new ConcurrencyLimit(1)
-  #lastScan: EvictionScanResult = { candidates: [], isBusy: false, pinned: 0 }
+  #lastScan: EvictionScanResult = { candidates: [], isBusy: false, kept: 0 }
   #nextScanAt = Number.NEGATIVE_INFINITY
   #sweptAt = Number.NEGATIVE_INFINITY
   /** How often a candidate turned out to be an only copy. */
@@ -77,29 +76,12 @@ export class CacheEvictor {
   async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<EvictionResult> {
     const swept = urgent ? 0 : await this.#sweep()
     const { isComplete, failure } = this.#parts.inventory
-    if (!isComplete && failure) return { freed: 0, mayFreeMore: false, pinned: 0, isLoading: true, failure }
+    if (!isComplete && failure) return { freed: 0, mayFreeMore: false, kept: 0, isLoading: true, failure }
     // Until all usage times are loaded, this could evict the most recently used item.
-    if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
+    if (!this.#isReady) return { freed: swept, mayFreeMore: true, kept: 0, isLoading: true }
     const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
-    if (urgent && freed === 0) this.#dropSlowClients({ despitePins: false })
-    return { freed, mayFreeMore: this.#lastScan.isBusy, pinned: this.#lastScan.pinned }
-  }
-
-  /**
-   * Like `evict`, but takes irreplaceable items if nothing else is left. With `mayWait`, it leaves them while other
-   * items are being read or stored, because those can be evicted soon. Returns the freed bytes.
-   */
-  async evictLast({ bytes, mayWait }: { bytes: number; mayWait: boolean }): Promise<number> {
-    if (this.#spared === 0) return 0
-    return await this.#mutex.run(async () => {
-      if (mayWait && this.#parts.holds.isRecording) return 0
-      this.#nextScanAt = Number.NEGATIVE_INFINITY
-      let freed = await this.#evictNext(bytes)
-      if (freed > 0 || (mayWait && this.#lastScan.isBusy)) return freed
-      const { candidates } = await this.#findCandidates({ onlyCopies: true })
-      for (const candidate of candidates) if (freed < bytes) freed += await this.#remove(candidate, 'onlyCopy')
-      return freed
-    })
+    if (urgent && freed === 0) await this.#dropSlowClients({ despitePins: false })
+    return { freed, mayFreeMore: this.#lastScan.isBusy, kept: this.#lastScan.kept }
   }
 
   /** The pinned archives, for a replica. `isInBucket` throws MirrorError `BUCKET_*`. */
@@ -112,9 +94,9 @@ export class CacheEvictor {
         ...candidate,
         isInBucket: async () =>
           (await Promise.all(inventory.ownersOf(candidate.digest).map(isInBucket))).every(Boolean),
-        evict: () => this.#mutex.run(() => this.#remove(candidate, 'pinnedCopy')),
+        evict: () => this.#mutex.run(() => this.#remove(candidate, { despitePins: true })),
       }))
-    if (copies.length === 0) this.#dropSlowClients({ despitePins: true })
+    if (copies.length === 0) await this.#dropSlowClients({ despitePins: true })
     const isUnpinned = ({ digest }: CachedItem): boolean => !this.#isAnyPinned(inventory.ownersOf(digest))
     return { copies, isBusy, mayHaveUnpinned: holds.isRecording || [...inventory.all()].some(isUnpinned) }
   }
@@ -141,19 +123,19 @@ export class CacheEvictor {
     let freeable = 0
     for (const { digest, size, usedAt } of candidates) {
       if (freeable >= bytes || usedAt >= firstUse) break
-      // `evict` also skips an archive whose records it cannot read.
-      const isSkipped = await this.#findOnlyCopyCause(inventory.ownersOf(digest)).then(Boolean, () => true)
-      if (!isSkipped) freeable += size
+      if (!(await this.#mayBeOnlyCopy(inventory.ownersOf(digest)))) freeable += size
     }
     return freeable >= bytes
   }
 
   /** Makes one more blob evictable. Releasing its holds triggers the next eviction. */
-  #dropSlowClients({ despitePins }: { despitePins: boolean }): void {
+  async #dropSlowClients({ despitePins }: { despitePins: boolean }): Promise<void> {
     const { inventory, holds } = this.#parts
-    const dropped = holds.dropSlowClients((digest) => {
+    const dropped = await holds.dropSlowClients(async (digest) => {
       const owners = inventory.ownersOf(parseSha256OrThrow(digest))
-      return owners.length > 0 && (despitePins || !this.#isAnyPinned(owners))
+      if (owners.length === 0) return false
+      if (this.#isAnyPinned(owners)) return despitePins
+      return !(await this.#mayBeOnlyCopy(owners))
     })
     if (dropped !== undefined) this.#nextScanAt = Number.NEGATIVE_INFINITY
   }
@@ -198,13 +180,13 @@ export class CacheEvictor {
     this.#nextScanAt = now + SCAN_REUSE_FACTOR * (now - began)
   }
 
-  #findCandidates({ onlyCopies, despitePins, limit }: ScanOptions = {}): Promise<EvictionScanResult> {
+  #findCandidates({ despitePins, limit }: ScanOptions = {}): Promise<EvictionScanResult> {
     const { inventory, pins } = this.#parts
+    const isKept = (item: CachedItem): boolean => pins.isPinned(item.name) || this.onlyCopies?.peek(item) === true
     const lookups: EvictionItemLookups = {
       ownersOf: (item) => inventory.ownersOf(item.digest),
       lastUsed: (item) => this.#lastUseOf(item),
-      isPinned: (item) => !despitePins && pins.isPinned(item.name),
-      isSpared: (item) => !onlyCopies && this.onlyCopies?.isKnown(item) === true,
+      isKept: (item) => !despitePins && isKept(item),
       isBusy: (item) => this.#isBusy(item),
     }
     return findEvictionCandidates(inventory.all(), lookups, limit)
@@ -223,26 +205,23 @@ export class CacheEvictor {
     return 0
   }
 
-  async #remove({ digest, usedAt }: EvictionCandidate, lastResort?: 'onlyCopy' | 'pinnedCopy'): Promise<number> {
+  async #remove({ digest, usedAt }: EvictionCandidate, { despitePins = false } = {}): Promise<number> {
     const { inventory, removal, observer, log } = this.#parts
     const owners = inventory.ownersOf(digest)
     const isUsedSince = (): boolean => owners.some((item) => this.#lastUseOf(item) > usedAt)
-    const despitePins = lastResort === 'pinnedCopy'
     if (isUsedSince() || (!despitePins && this.#isAnyPinned(owners))) return 0
     if (owners.some((item) => this.#isBusy(item))) {
       this.#lastScan = { ...this.#lastScan, isBusy: true }
       return 0
     }
     let freed = 0
-    let cause: string | undefined
     try {
-      cause = await this.#findOnlyCopyCause(owners)
-      // A use without a download, such as a warm, takes no hold that would stop the removal.
-      if (isUsedSince()) return 0
-      if (cause !== undefined && lastResort !== 'onlyCopy') {
+      if (!despitePins && (await this.#isOnlyCopy(owners))) {
         this.#spared += 1
         return 0
       }
+      // A use without a download, such as a warm, takes no hold that would stop the removal.
+      if (isUsedSince()) return 0
       for (const item of owners) freed += await removal.remove(item, despitePins ? 'displaced' : 'evicted')
     } catch (error) {
       log.warn({ items: owners.map(({ name }) => name), err: error }, 'could not evict')
@@ -251,14 +230,17 @@ export class CacheEvictor {
     observer.evicted({ reason: 'unused', bytes: freed })
     const items = owners.map(({ name }) => name)
     log.info({ items, bytes: freed, usedAt: new Date(usedAt).toISOString() }, 'evicted to make space')
-    if (cause !== undefined) log.warn({ items, cause }, ONLY_COPY_EVICTED)
     return freed
   }
 
-  async #findOnlyCopyCause(owners: readonly CachedItem[]): Promise<string | undefined> {
-    let cause: string | undefined
-    for (const item of owners) cause ??= await this.onlyCopies?.findCause(item)
-    return cause
+  async #isOnlyCopy(owners: readonly CachedItem[]): Promise<boolean> {
+    for (const item of owners) if (await this.onlyCopies?.check(item)) return true
+    return false
+  }
+
+  /** `evict` also skips an archive whose records it cannot read. */
+  #mayBeOnlyCopy(owners: readonly CachedItem[]): Promise<boolean> {
+    return this.#isOnlyCopy(owners).catch(() => true)
   }
 
   #isAnyPinned(items: readonly CachedItem[]): boolean {

@@ -1,43 +1,51 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
+import type { CachedItem } from '../inventory/cached-item.ts'
 import type { CacheInventory } from '../inventory/inventory.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
+import type { DerivedBlobCache } from './derived-blob-cache.ts'
+import type { OnlyCopyLookup } from './eviction-order.ts'
 import type { DiskSpaceLedger } from './space-ledger.ts'
-import { getArchiveSpaceLimits } from './space-limits.ts'
 import { roundUpToDiskBlocks } from './space-reservation.ts'
 
 export interface FullOfPinsParts {
-  readonly ledger: Pick<DiskSpaceLedger, 'limits' | 'used'>
+  readonly ledger: Pick<DiskSpaceLedger, 'used' | 'storedBytesToTrim'>
   readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
+  readonly onlyCopies: OnlyCopyLookup
+  readonly derived: Pick<DerivedBlobCache, 'bytes'>
   readonly listRepositories: () => Promise<readonly { readonly name: string; readonly bytes: number }[]>
 }
 
 /**
- * True if a single mirror would reject new downloads even after evicting all that is not pinned. A cache that is only
- * waiting for an eviction is not full in this sense. Reads the inventory only while the limit is exceeded.
+ * True if pinned items and only copies keep a trim from reaching its low water mark. The trim then evicts all other
+ * items, so the cache is useless for them even while downloads still succeed. False if removing all pinned items and
+ * only copies would not help, as on a disk that other programs have filled.
  */
-export async function isCacheFullOfPins({
-  ledger,
-  inventory,
-  pins,
-  listRepositories,
-}: FullOfPinsParts): Promise<boolean> {
-  const { maxSize = Number.POSITIVE_INFINITY } = getArchiveSpaceLimits(ledger.limits)
-  if (!inventory.isComplete || (ledger.used ?? 0) <= maxSize) return false
-  const repositories = await listRepositories()
-  let excess = (ledger.used ?? 0) - maxSize
-  let hasPinned = false
-  const count = (isPinned: boolean, bytes: number): void => {
-    if (isPinned) hasPinned = true
+export async function isCacheFullOfPins(parts: FullOfPinsParts): Promise<boolean> {
+  const { ledger, inventory, pins, derived, listRepositories } = parts
+  let excess = ledger.storedBytesToTrim - derived.bytes
+  if (!inventory.isComplete || ledger.used === undefined || excess <= 0) return false
+  let kept = 0
+  const count = (isKept: boolean, bytes: number): void => {
+    if (isKept) kept += bytes
     else excess -= bytes
   }
-  for (const { name, bytes } of repositories) count(pins.isPinned(name), bytes)
+  for (const { name, bytes } of await listRepositories()) count(pins.isPinned(name), bytes)
   for await (const item of withEventLoopYields(inventory.all())) {
+    if (excess <= 0) break
     const owners = inventory.ownersOf(item.digest)
     const isShared = owners.length > 0 && owners[0]?.name !== item.name
-    const isPinned = owners.some(({ name }) => pins.isPinned(name))
-    if (!isShared) count(isPinned, roundUpToDiskBlocks(item.size))
-    if (excess <= 0) break
+    if (!isShared) count(await isAnyKept(owners, parts), roundUpToDiskBlocks(item.size))
   }
-  return hasPinned && excess > 0
+  return excess > 0 && kept >= excess
+}
+
+/** Every scrape calls this, so it reads an item's records only once. Eviction logs unreadable records. */
+async function isAnyKept(owners: readonly CachedItem[], { pins, onlyCopies }: FullOfPinsParts): Promise<boolean> {
+  if (owners.some(({ name }) => pins.isPinned(name))) return true
+  for (const item of owners) {
+    const isOnlyCopy = onlyCopies.peek(item) ?? (await onlyCopies.check(item).catch(() => false))
+    if (isOnlyCopy) return true
+  }
+  return false
 }

@@ -3,11 +3,11 @@ import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { DiskSpaceLimits, DiskSpaceUsage } from './space-limits.ts'
 
-/** There is no space, and nothing can be evicted. `pinned`: bytes that sets of pins protect. */
+/** There is no space, and nothing can be evicted. `kept`: the bytes of pinned items and only copies. */
 export function cacheFullError(
   { maxSize, minFree }: DiskSpaceLimits,
   { used, reserved, free }: DiskSpaceUsage,
-  pinned: number,
+  kept: number,
   damagedPinSets: readonly string[],
   inventoryFailure?: Error,
 ): MirrorError<'STORAGE_FULL'> {
@@ -28,7 +28,7 @@ export function cacheFullError(
     return storageFullError(`There is no space left: ${damage}. Limits: ${facts.join('; ')}.`)
   }
   return storageFullError(
-    `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, use a larger disk, or change the limit and restart the mirror.`,
+    `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(kept)} are pinned or are only copies, which cannot be fetched again. The rest is in use or consists of checksums and signatures. Delete pin sets, remove old only copies with "terramirror purge --unpinned --unused-for 90d", use a larger disk, or change the limit and restart the mirror.`,
   )
 }
 

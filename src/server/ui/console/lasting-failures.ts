@@ -26,8 +26,8 @@ export function listLastingFailures(
   if (isFullOfPins) {
     alerts.push({
       severity: 'bad',
-      title: 'Pinned items fill the cache',
-      text: 'New downloads fail. Delete a pin set, or raise archives.maxSize and restart the mirror.',
+      title: 'Pinned items and only copies fill the cache',
+      text: 'Other items are evicted at once, or fail to download. Delete a pin set, or give the cache more space. Only copies are items that cannot be fetched again. To remove old ones, run "terramirror purge --unpinned --unused-for 90d".',
       link: { label: 'See pin sets', href: 'pins' },
     })
   }

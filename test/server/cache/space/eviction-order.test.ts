@@ -25,7 +25,7 @@ it('an eviction scan lists each least recently used blob once, and sums the pinn
       const found = await findEvictionCandidates(all, {
         ownersOf: ({ digest }) => byDigest.get(digest) ?? [],
         lastUsed: ({ name }) => facts.get(name)?.usedAt ?? 0,
-        isPinned: ({ name }) => facts.get(name)?.pinned ?? false,
+        isKept: ({ name }) => facts.get(name)?.pinned ?? false,
         isBusy: ({ name }) => facts.get(name)?.busy ?? false,
       })
       const expected = [...byDigest.values()]
@@ -35,7 +35,7 @@ it('an eviction scan lists each least recently used blob once, and sums the pinn
         .slice(0, 512)
       expect(found.candidates.map(({ usedAt }) => usedAt)).toEqual(expected)
       const pinned = [...byDigest.values()].filter((owners) => owners.some(({ name }) => facts.get(name)?.pinned))
-      expect(found.pinned).toBe(pinned.reduce((sum, [item]) => sum + (item?.size ?? 0), 0))
+      expect(found.kept).toBe(pinned.reduce((sum, [item]) => sum + (item?.size ?? 0), 0))
     }),
     { numRuns: 30 },
   )

@@ -88,6 +88,14 @@ async function listCached(): Promise<string[]> {
 
 const evictUrgently = () => evictor.evict({ urgent: true })
 
+function setOnlyCopies(isOnlyCopy: (name: string) => boolean | Promise<boolean>): void {
+  const known = new Map<string, boolean>()
+  evictor.onlyCopies = {
+    peek: ({ name }) => known.get(name),
+    check: async ({ name }) => known.set(name, await isOnlyCopy(name)).get(name) === true,
+  }
+}
+
 describe('slow clients during an urgent eviction', () => {
   let dropped: string[]
 
@@ -137,6 +145,11 @@ describe('slow clients during an urgent eviction', () => {
     ['a faster client is reading it too', async () => advanceSeconds(60, await read(A, 110_000))],
     ['the mirror itself reads it', () => blobs.open(sha256OfText(A))],
     ['it is pinned', () => pins.put('ci', () => ({ items: [withHost(A)] }))],
+    ['it is an only copy', async () => setOnlyCopies(() => true)],
+    [
+      'a new client arrives while the evictor reads its records',
+      async () => setOnlyCopies(() => read(A, 0).then(() => false)),
+    ],
     ['something else can be evicted', () => addItem(B)],
   ])('a stalled client is not disconnected to evict its archive if %s', async (_, prepare) => {
     await read(A, 0)
@@ -172,7 +185,7 @@ describe('eviction', () => {
     for (const text of [A, B]) await addItem(text)
     await pins.put('ci', () => ({ items: [withHost('acme/a 1.0.0')] }))
     expect(await evictUrgently()).toMatchObject({ freed: B.length })
-    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: false, pinned: A.length })
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: false, kept: A.length })
     expect(await listCached()).toEqual([A])
   })
 
@@ -201,7 +214,7 @@ describe('eviction', () => {
     await addItem(C, { usedAt: 50 })
     expect(await evictUrgently()).toMatchObject({ freed: C.length })
     await pins.put('one', () => ({ items: [withHost(A)] }))
-    expect(await evictUrgently()).toMatchObject({ freed: 0, pinned: 4 })
+    expect(await evictUrgently()).toMatchObject({ freed: 0, kept: 4 })
     await pins.delete('one')
     await expect.poll(() => evictUrgently()).toMatchObject({ freed: 4 })
     expect(cache.inventory.count('provider')).toBe(0)
@@ -252,10 +265,10 @@ describe('eviction', () => {
 
   it('evicts nothing until the inventory and the usage times are loaded', async () => {
     await addItem(A)
-    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, kept: 0, isLoading: true })
     await start()
     usageLoaded = false
-    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
+    expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: true, kept: 0, isLoading: true })
     usageLoaded = true
     expect(await evictUrgently()).toMatchObject({ freed: A.length })
   })
@@ -294,22 +307,22 @@ describe('orphaned blobs', () => {
   })
 })
 
-it('only copies stay while another item is being read, even if they fill a whole scan', async () => {
+it('only copies stay and count as kept, and do not hide other items even if they fill a whole scan', async () => {
   await start()
-  const known = new Set<unknown>()
-  evictor.onlyCopies = {
-    isKnown: (item) => known.has(item),
-    findCause: async (item) => (item.name.includes('/only ') && known.add(item) ? 'withdrawn' : undefined),
-  }
-  for (let patch = 0; patch < 520; patch++) await addItem(`acme/only 1.0.${patch} linux_amd64`, { usedAt: patch })
+  setOnlyCopies((name) => name.includes('/only '))
+  for (let patch = 0; patch < 520; patch++)
+    await addItem(`acme/only 1.0.${patch} linux_amd64`, { content: `${1_000 + patch}`, usedAt: patch })
   await addItem(A, { usedAt: 1_000 })
-  await addItem(B, { usedAt: 2_000 })
-  await using _reading = await blobs.open(sha256OfText(B))
-  await evictUrgently()
-  expect(await listCached()).toEqual([B])
-  expect(await evictor.evictLast({ bytes: 1, mayWait: true })).toBe(0)
-  await evictor.evictLast({ bytes: 1, mayWait: false })
-  expect(lines.filter(({ cause }) => cause)).toMatchObject([{ items: [withHost('acme/only 1.0.0 linux_amd64')] }])
+  expect(await evictUrgently()).toMatchObject({ freed: A.length })
+  expect(await evictUrgently()).toEqual({ freed: 0, mayFreeMore: false, kept: 4 * 520 })
+  expect(cache.inventory.count('provider')).toBe(520)
+})
+
+it('an archive stays if any item that shares it is an only copy', async () => {
+  await start()
+  setOnlyCopies((name) => name === withHost(B))
+  for (const text of [A, B]) await addItem(text, { content: 'same' })
+  expect(await evictUrgently()).toMatchObject({ freed: 0, kept: 4 })
 })
 
 it('an archive that is no longer pinned goes before those that were used later', async () => {
@@ -336,15 +349,11 @@ describe('after the evictor has chosen its candidates', () => {
     await blobs.put(Buffer.from(EARLIER))
     await cache.saveModule(M, M, [EARLIER])
     times.set(withHost(M), 2)
-    evictor.onlyCopies = {
-      isKnown: () => false,
-      async findCause({ name }) {
-        if (name !== withHost(A)) return undefined
-        evictor.onlyCopies = { isKnown: (item) => item.name === name, findCause: async () => undefined }
-        await happen()
-        return 'withdrawn'
-      },
-    }
+    setOnlyCopies(async (name) => {
+      if (name !== withHost(A)) return false
+      await happen()
+      return true
+    })
     await addItem(C, { usedAt: 3 })
     await evictUrgently()
     return [A, B, C, M].filter((text) => cache.inventory.has(withHost(text)))
@@ -366,7 +375,10 @@ describe('after the evictor has chosen its candidates', () => {
 it('an archive stays if it is used while the evictor reads its records', async () => {
   await start()
   for (const [usedAt, text] of [A, B].entries()) await addItem(text, { usedAt })
-  evictor.onlyCopies = { isKnown: () => false, findCause: async () => void times.set(withHost(A), 9) }
+  setOnlyCopies(() => {
+    times.set(withHost(A), 9)
+    return false
+  })
   await evictUrgently()
   expect(await listCached()).toEqual([A])
 })
@@ -378,8 +390,6 @@ describe('the space that can be freed before an archive', () => {
   })
 
   const canFree = (bytes: number) => evictor.canFreeBefore([withHost(B)], bytes)
-  const setCause = (findCause: () => Promise<string>) =>
-    Object.assign(evictor, { onlyCopies: { isKnown: () => false, findCause } })
 
   it('is that of the archives that were used earlier', async () => {
     expect([await canFree(A.length), await canFree(A.length + 1)]).toEqual([true, false])
@@ -395,8 +405,8 @@ describe('the space that can be freed before an archive', () => {
   it.each([
     ['is pinned', () => pins.put('ci', () => ({ items: [withHost(A)] }))],
     ['is being read', () => blobs.open(sha256OfText(A))],
-    ['is an only copy', () => setCause(async () => 'withdrawn')],
-    ['has unreadable records', () => setCause(() => Promise.reject(new Error('unreadable')))],
+    ['is an only copy', () => setOnlyCopies(() => true)],
+    ['has unreadable records', () => setOnlyCopies(() => Promise.reject(new Error('unreadable')))],
   ])('excludes an older archive that %s', async (_, protect) => {
     await protect()
     expect(await canFree(1)).toBe(false)

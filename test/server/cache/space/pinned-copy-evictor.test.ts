@@ -41,7 +41,7 @@ class FakeReplica {
     this.ledger.setEvictor(async () => {
       const name = this.areUnpinnedBusy ? undefined : this.unpinned.shift()
       const freed = name === undefined ? 0 : this.#evict(name)
-      return { freed, mayFreeMore: this.unpinned.length > 0, pinned: this.#pinned.size }
+      return { freed, mayFreeMore: this.unpinned.length > 0, kept: this.#pinned.size }
     })
     const { log, lines } = createRecordingLog()
     this.lines = lines

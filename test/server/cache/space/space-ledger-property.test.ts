@@ -50,7 +50,7 @@ class World {
       const index = this.stored.findIndex(({ readUntil }) => readUntil <= this.tick)
       const [gone] = index === -1 ? [] : this.stored.splice(index, 1)
       if (gone !== undefined) this.#add(-gone.bytes)
-      return { freed: gone?.bytes ?? 0, mayFreeMore: this.stored.length > 0, pinned: 0 }
+      return { freed: gone?.bytes ?? 0, mayFreeMore: this.stored.length > 0, kept: 0 }
     })
     this.ledger.setUsed(0, { isWhole: true })
     void this.#runClock()

@@ -8,7 +8,7 @@ import { captureRejection, flushEventLoop } from '../../mirror/parts-fixture.ts'
 import { STUB_LEDGER_PARTS } from '../../stub-parts.ts'
 
 const MB = 1_048_576
-const NOTHING: EvictionResult = { freed: 0, mayFreeMore: false, pinned: 0 }
+const NOTHING: EvictionResult = { freed: 0, mayFreeMore: false, kept: 0 }
 
 /** A disk, what is stored on it, and what may be evicted. */
 class FakeDisk {
@@ -32,9 +32,9 @@ class FakeDisk {
     this.ledger.setEvictor(async ({ urgent }) => {
       this.evictions.push(urgent)
       const freed = this.evictable.shift()
-      if (freed === undefined) return { ...NOTHING, mayFreeMore: this.busy, pinned: this.pinned }
+      if (freed === undefined) return { ...NOTHING, mayFreeMore: this.busy, kept: this.pinned }
       this.store(-freed)
-      return { freed, mayFreeMore: this.busy, pinned: this.pinned }
+      return { freed, mayFreeMore: this.busy, kept: this.pinned }
     })
     this.ledger.setUsed(0, { isWhole: options.measured !== false })
   }
@@ -252,7 +252,7 @@ describe('reservations in a full cache', () => {
     const error = await rejected
     expect(error).toMatchObject({ code: 'STORAGE_FULL' })
     expect(error.message).toContain('archives.maxSize is 10.5 MB, of which 11.5 MB are used')
-    expect(error.message).toContain('9.44 MB are pinned')
+    expect(error.message).toMatch(/9\.44 MB are pinned or are only copies.*purge --unpinned --unused-for/)
     expect(disk.ledger.reserved).toBe(0)
   })
 
@@ -458,41 +458,21 @@ describe('spare space', () => {
   })
 })
 
-it('an only copy is evicted for a download that would otherwise be rejected', async () => {
-  const disk = new FakeDisk({ maxSize: 100 * MB })
-  const evictLast = async () => {
-    disk.store(-10 * MB)
-    return 10 * MB
-  }
-  disk.ledger.setEvictor(async () => NOTHING, undefined, evictLast)
-  disk.store(100 * MB)
-  const download = trackState(disk.ledger.reserve())
-  await vi.advanceTimersByTimeAsync(2_000)
-  expect(disk.used).toBe(100 * MB)
-  await vi.advanceTimersByTimeAsync(2_000)
-  expect([download.state, disk.used]).toEqual(['granted', 90 * MB])
-})
-
-it('a download waits at most 30 seconds in all for a slow one before an only copy is evicted', async () => {
-  const disk = new FakeDisk({ maxSize: 100 * MB })
-  const evictLast = async () => {
-    disk.store(-5 * MB)
-    return 5 * MB
-  }
-  disk.ledger.setEvictor(async () => NOTHING, undefined, evictLast)
-  disk.store(0)
-  using slow = await disk.ledger.reserve()
-  disk.store(95 * MB)
-  await slow.growTo(10 * MB)
-  const download = trackState(
-    disk.ledger.reserve().then(async (reservation) => {
-      for (const size of [8, 16]) await reservation.growTo(size * MB)
-    }),
-  )
-  await vi.advanceTimersByTimeAsync(29_000)
-  expect(disk.used).toBe(95 * MB)
-  await vi.advanceTimersByTimeAsync(2_000)
-  expect(download.state).toBe('granted')
+it.each([
+  ['maxSize', { maxSize: 100 * MB }],
+  ['minFree', { minFree: 800 * MB }],
+])('a running download is not among the stored bytes that exceed %s', async (_, limits) => {
+  const disk = new FakeDisk(limits)
+  disk.store(85 * MB)
+  await disk.ledger.checkDisk()
+  const before = disk.ledger.storedBytesToTrim
+  using reservation = await disk.ledger.reserve()
+  await reservation.growTo(10 * MB)
+  disk.ledger.change(0, -10 * MB)
+  disk.free -= 10 * MB
+  await disk.ledger.checkDisk()
+  expect(disk.ledger.bytesToTrim).toBeGreaterThan(before)
+  expect(disk.ledger.storedBytesToTrim).toBe(before)
 })
 
 it.each([
