@@ -30,7 +30,7 @@ export const AdminApiErrorBody = z.object({
   error: z.string(),
   /** A code of `errors.ts`, or `UNEXPECTED`. */
   code: z.string(),
-  /** One entry for each validation error in the request. */
+  /** One entry for each validation error in the request, or for each gap of an export. */
   problems: z.array(z.string()).optional(),
   /** The parameters in the request that this version does not know, such as `query.scope`. */
   unknown: z.array(z.string()).optional(),

@@ -1,12 +1,24 @@
 import { z } from 'zod'
+import { AdminApiErrorBody } from './common.ts'
 import { JobItem, JobItemOutcome } from './jobs.ts'
 
 /** `export` is what other mirrors import; `mirror` is a directory as `terraform providers mirror` writes it. */
 const layout = z.enum(['export', 'mirror']).prefault('export')
 
+const strict = z.enum(['true', 'false']).prefault('true').describe('With `false`, a partial result is no failure.')
+
+/** Ends the message of a failure that only a strict transfer has. Commands print the messages of the API. */
+export const ACCEPT_PARTIAL_TRANSFER = 'To accept a partial result, pass --no-strict (in the API, strict=false)'
+
+export const CHANGED_RELEASE_REMEDIES = [
+  'For a mirror that keeps its data, purge the changed items there with --forget, and import exports without --after. The steps are in docs/internals/transfers.md#accept-a-changed-release.',
+  'For a seed, start a new chain: export without --after, and let that file replace all files of the seed. No new sidecar starts with both copies.',
+].join(' ')
+
 /** `POST /import` */
 export const ImportQuery = z.strictObject({
   layout,
+  strict,
   signature: z
     .string()
     .optional()
@@ -24,6 +36,7 @@ export const SIGNED_IMPORT_TIMEOUT_MS = 6 * 3_600_000
 /** `GET /export`: selects the cached items that match all conditions. */
 export const ExportQuery = z.strictObject({
   layout,
+  strict,
   /** In a fleet: everything in the bucket and in this replica's directory, or only the latter. */
   scope: z.enum(['fleet', 'replica']).optional(),
   /** Only items whose name starts with this. */
@@ -71,7 +84,16 @@ export const ImportResult = z.object({
   /** Sentences, such as one for each branch that moved. */
   changes: z.array(z.string()).optional(),
   gaps: z.array(ExportDependencyGap).optional(),
+  /** The mirror is online, so it fetches the items of `gaps` when clients need them. */
+  fetchesMissing: z.boolean().optional(),
+  /** The packages that a directory offers to clients without a zip to import, as lines for `warm --from-file`. */
+  skipped: z.array(z.string()).optional(),
+  /** What a mirror without a bucket evicted during the import, whether it was imported or cached before. */
+  evicted: z.object({ items: z.array(z.string()), limit: z.string() }).optional(),
   /** Only if a signature was verified. */
   signer: ExportSigner.optional(),
 })
 export type ImportResult = z.infer<typeof ImportResult>
+
+/** The body of status 422. Only the error's keys are there if nothing was read, as for an invalid signature. */
+export const ImportFailureResponse = z.union([ImportResult.extend(AdminApiErrorBody.shape), AdminApiErrorBody])

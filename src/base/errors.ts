@@ -167,6 +167,10 @@ export interface ErrorFieldsByCode {
   JOB_UNFINISHED: { job: string }
   /** A request waited for a warm, and the command would have failed. */
   WARM_FAILED: Record<string, never>
+  /** A strict export would lack something. `problems` has one sentence for each cause. */
+  EXPORT_INCOMPLETE: { problems: string[]; subcode?: 'NOTHING_SELECTED' | 'RELEASE_CHANGED' }
+  /** An import has ended, and the command would have failed. */
+  IMPORT_FAILED: Record<string, never>
   /** Too many jobs are waiting to take another one. */
   TOO_MANY_JOBS: { max: number }
   /** A release was published again with other bytes; replacing the cached one must be confirmed. */

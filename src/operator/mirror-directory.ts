@@ -6,14 +6,17 @@ import { buffer } from 'node:stream/consumers'
 import { writeUserFileAtomically } from '../base/files/replace-user-file.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
+import { listFirst } from '../base/list-first.ts'
 import { CommandError } from '../command-line/command-error.ts'
-import { parseMirrorDirectoryPath, parseUnpackedProviderPath } from '../terraform/protocol/mirror-directory.ts'
-import { formatPlatform } from '../terraform/protocol/platform.ts'
-import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-directory.ts'
+import {
+  isMirrorDirectoryMetadataPath,
+  MirrorDirectoryContents,
+} from '../terraform/protocol/mirror-directory-contents.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
-/** `index.json` or `VERSION.json` of a provider. */
-const METADATA_FILE = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
+const MAX_NAMED = 3
 
 /** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
 export interface ProviderMirrorDirectory {
@@ -29,28 +32,28 @@ export interface ProviderMirrorDirectory {
 /** @throws CommandError if the directory has no providers */
 export async function scanProviderMirrorDirectory(path: string): Promise<ProviderMirrorDirectory> {
   const archives: string[] = []
-  const [found, packed] = [new Set<string>(), new Set<string>()]
+  const contents = new MirrorDirectoryContents()
   for (const entry of await readdir(path, { recursive: true, withFileTypes: true })) {
-    const name = relative(path, join(entry.parentPath, entry.name)).replaceAll(sep, '/')
-    const exact = parseMirrorDirectoryPath(name)
-    // Clients also install from links, and ignore the case of names.
-    const unpacked = entry.isFile() ? undefined : parseUnpackedProviderPath(name)
-    const id = exact ?? unpacked ?? parseMirrorDirectoryPath(name.toLowerCase())
-    if (id === undefined) continue
-    const line = `${formatProviderAddress(id.address)} ${id.version} ${formatPlatform(id.platform)}`
-    found.add(line)
-    if (exact === undefined || !entry.isFile()) continue
-    archives.push(name)
-    packed.add(line)
+    const file = join(entry.parentPath, entry.name)
+    const name = relative(path, file).replaceAll(sep, '/')
+    if (contents.addEntry(name, { isFile: entry.isFile() })) archives.push(name)
+    // Reading a pipe could take forever.
+    const mayBeText = entry.isFile() || entry.isSymbolicLink()
+    if (mayBeText && isMirrorDirectoryMetadataPath(name))
+      contents.addMetadata(name, await readFile(file, 'utf8').catch(() => ''))
   }
-  if (found.size === 0) {
+  const skipped = contents.listSkipped()
+  if (archives.length + skipped.length === 0) {
     const expected = 'HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip'
     throw new CommandError(
       `${path} is not a directory that "terraform providers mirror" wrote: it has no ${expected}; to import an export, name its file`,
     )
   }
+  if (contents.unreadable.length > 0)
+    printNotice(
+      `cannot read ${listFirst(contents.unreadable, MAX_NAMED)} in ${path} as JSON, so a missing zip may go unnoticed; run "providers mirror" again`,
+    )
   const sizes = await Promise.all(archives.map(async (name) => (await stat(join(path, name))).size))
-  const skipped = [...found].filter((line) => !packed.has(line)).sort()
   return { path, archives: archives.sort(), skipped, bytes: sizes.reduce((sum, size) => sum + size, 0) }
 }
 
@@ -89,7 +92,7 @@ export async function unpackProviderMirrorDirectory(path: string, bytes: AsyncIt
   const damaged = (cause: unknown) => new CommandError('the mirror sent a damaged tar', { cause })
   for await (const { name, content } of readTarEntries(bytes, damaged)) {
     const target = join(path, name)
-    const isMetadata = METADATA_FILE.test(name)
+    const isMetadata = isMirrorDirectoryMetadataPath(name)
     if (!isMetadata && parseMirrorDirectoryPath(name) === undefined) {
       throw new CommandError(
         `the mirror sent ${JSON.stringify(name.slice(0, 200))}, which does not belong in this directory`,

@@ -1,6 +1,7 @@
 import { createReadStream } from 'node:fs'
 import { realpath } from 'node:fs/promises'
 import { MAX_PREVIOUS_ITEMS, type PreviousExportItem } from '../../admin-api/incremental-export.ts'
+import { CHANGED_RELEASE_REMEDIES } from '../../admin-api/transfer.ts'
 import { getErrorMessage } from '../../base/errors.ts'
 import { ByteReader } from '../../base/files/byte-reader.ts'
 import { decompress, startsWithGzipOrZstd } from '../../base/files/decompress.ts'
@@ -11,10 +12,6 @@ import { type ExportVisitor, type ScannedExportItem, scanExport } from './export
 import { ExportedReleases } from './exported-releases.ts'
 
 const MAX_NAMED = 5
-const REMEDIES = [
-  'For a mirror that keeps its data, purge the changed items there with --forget, and import exports without --after. The steps are in docs/internals/transfers.md#accept-a-changed-release.',
-  'For a seed, start a new chain: export without --after, and let that file replace all files of the seed. No new sidecar starts with both copies.',
-].join(' ')
 
 export interface PreviousExport {
   readonly file: string
@@ -71,11 +68,13 @@ export function warnOfChangedReleases(
       ...changed.map((what) => `${what} changed since ${file}, so a mirror that has imported that file will reject it`),
     ]
     if (lines.length === 0) return
-    if (changed.length > 0 && !strict) lines.push(`a release has changed. ${REMEDIES}`)
+    if (changed.length > 0 && !strict) lines.push(`a release has changed. ${CHANGED_RELEASE_REMEDIES}`)
     printNotice(lines.join('\n'))
     for (const line of lines) warnings.push(line)
     if (changed.length > 0 && strict)
-      throw new CommandError(`the export was canceled, because a release has changed. ${REMEDIES}`)
+      throw new CommandError(
+        `the export was canceled, because a release has changed. ${CHANGED_RELEASE_REMEDIES} To export it anyway, pass --no-strict`,
+      )
   }
   return scanExport(tar, { onItem: (item) => releases.add(item), beforeEnd, invalid })
 }

@@ -5,13 +5,22 @@ import { ReadableStream } from 'node:stream/web'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
+import { findImportFailure } from '../../admin-api/import-failure.ts'
 import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
-import { ExportQuery, ImportQuery, ImportResult, SIGNED_IMPORT_TIMEOUT_MS } from '../../admin-api/transfer.ts'
-import { toError } from '../../base/errors.ts'
+import {
+  ExportQuery,
+  ImportFailureResponse,
+  ImportQuery,
+  ImportResult,
+  SIGNED_IMPORT_TIMEOUT_MS,
+} from '../../admin-api/transfer.ts'
+import { MirrorError, toError } from '../../base/errors.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
+import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
 import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import { toAuditCode } from '../operations/audit/audited-change.ts'
+import { findExportFailure } from '../operations/export/export-failure.ts'
 import type { ExportSelection } from '../operations/export/export-selection.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
@@ -30,6 +39,8 @@ const exporting = defineAdminRoute({
   path: '/export',
   operationId: 'export',
   summary: 'Exports cached and in-house items, with their checksums and signatures, as a tar for another mirror.',
+  description:
+    'Unless `strict` is false, an export that is empty or has a gap fails with `EXPORT_INCOMPLETE` (422), and `problems` has the causes.',
   tags,
   request: { query: ExportQuery },
   responses: {
@@ -47,7 +58,7 @@ const exporting = defineAdminRoute({
         'Terramirror-Gaps': z
           .string()
           .optional()
-          .meta({ description: 'How many of the warnings can make a root fail at the other mirror.' }),
+          .meta({ description: 'How many of the first warnings would fail a strict export.' }),
         'Terramirror-Warning': z
           .string()
           .optional()
@@ -75,7 +86,10 @@ const importing = defineAdminRoute({
   description:
     'An export may be compressed with gzip or zstd. With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
-  responses: { 200: defineJsonResponse(ImportResult, 'The result for each item.') },
+  responses: {
+    200: defineJsonResponse(ImportResult, 'The result for each item.'),
+    422: defineJsonResponse(ImportFailureResponse, 'The same with an error, if the command would exit with 1.'),
+  },
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */
@@ -83,7 +97,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
   const routes = createEmptyAdminRouter()
   const sendExport = async (
     context: Context<AdminHonoEnv>,
-    { since, ...selection }: Omit<ExportSelection, 'since'> & { since?: string | undefined },
+    { since, strict, ...selection }: z.output<typeof ExportQuery> & Pick<ExportSelection, 'after'>,
   ) => {
     const { raw } = context.req
     const { change } = context.var
@@ -96,6 +110,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
       scope,
       layout,
       after: after && true,
+      strict: strict === 'false' ? false : undefined,
     })
     const prepared = await parts.export.prepare(
       { ...selection, since: since === undefined ? undefined : Date.parse(since) },
@@ -104,6 +119,8 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     const url = new URL(raw.url)
     if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
     change.target = `${prepared.items} items${url.search.replace('?', TARGET_WORDS.query)}`
+    const failure = strict === 'true' ? findExportFailure(prepared) : undefined
+    if (failure !== undefined) throw failure
     change.note('exported', prepared.names)
     // The client may have left before the stream started, or may stop reading it.
     finished(context.env.outgoing, () => void change.end(AUDIT_INTERRUPTED).catch(() => undefined))
@@ -120,12 +137,12 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
   }
   routes.openapi(exporting, (context) => sendExport(context, context.req.valid('query')))
   routes.openapi(exportingIncrement, (context) =>
-    sendExport(context, { ...context.req.valid('query'), ...context.req.valid('json') }),
+    sendExport(context, { layout: 'export', ...context.req.valid('query'), ...context.req.valid('json') }),
   )
   routes.openapi(importing, async (context) => {
     const { incoming } = context.env
     const { change } = context.var
-    const { layout, signature } = context.req.valid('query')
+    const { layout, signature, strict } = context.req.valid('query')
     if (signature !== undefined) incoming.once('end', () => incoming.socket.setTimeout(SIGNED_IMPORT_TIMEOUT_MS))
     await change.begin(change.target, { layout })
     const result = await parts.import.importArchive(streamRequestBody(incoming), context.req.raw.signal, {
@@ -134,7 +151,13 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
       audit: change,
     })
     change.target = `${result.items.length} items`
-    return context.json({ ...result, next: null }, 200)
+    const failure = findImportFailure(result, { strict: strict === 'true' })
+    if (failure === undefined) return context.json({ ...result, next: null }, 200)
+    // The status alone would make the entry say that the import was refused, although it has changed the cache.
+    await change.end({ result: 'done' })
+    const logContext = getRequestLogContext(incoming)
+    logContext.error = new MirrorError('IMPORT_FAILED', failure, {})
+    return context.json({ ...toErrorResponseBody(logContext.error, logContext.id), ...result, next: null }, 422)
   })
   return routes
 }

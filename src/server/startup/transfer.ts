@@ -1,6 +1,7 @@
 import { formatExportSigner } from '../../admin-api/transfer.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { readTarEntries } from '../../base/files/tar.ts'
+import { isSingleSealedMirror } from '../../config/schema.ts'
 import { parseLockFile } from '../../terraform/hcl/lock-file.ts'
 import { formatItemName, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
@@ -11,6 +12,7 @@ import type { ModuleVersionId } from '../cache/item-name.ts'
 import { spoolImportToDisk } from '../cache/space/import-spool.ts'
 import { CacheExporter } from '../operations/export/export.ts'
 import { findBaselineGaps } from '../operations/import/baseline-gaps.ts'
+import { watchImportEvictions } from '../operations/import/eviction-watch.ts'
 import { CacheImporter } from '../operations/import/import.ts'
 import { ImportImpactReporter } from '../operations/import/import-impact.ts'
 import {
@@ -77,13 +79,22 @@ export function createExportImportOperations(
       signal,
     )
     const { exports, directories } = createImporters(mirror, impactReporter, options)
-    const items = await (layout === 'export'
-      ? exports.importArchive(mirror.view, archive, signal, only)
-      : directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal))
+    const findEvictions = mayLoseItems(mirror, options) ? await watchEvictions(mirror) : undefined
+    const { items, skipped } =
+      layout === 'export'
+        ? { items: await exports.importArchive(mirror.view, archive, signal, only), skipped: [] }
+        : await directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal)
     options.audit.countFailures(items)
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
-    return { items, ...(await impactReporter.finish(items)) }
+    const evicted = await findEvictions?.(items, signal)
+    return {
+      items,
+      ...(await impactReporter.finish(items, evicted?.items)),
+      ...(config.mode !== 'sealed' && { fetchesMissing: true }),
+      ...(skipped.length > 0 && { skipped }),
+      ...(evicted && { evicted }),
+    }
   }
   return {
     isImporting: () => runningImports > 0,
@@ -92,6 +103,7 @@ export function createExportImportOperations(
       fleet: fleet?.inventory,
       sharedPins: fleet?.pins,
       listPublished: inHouse.listPublished,
+      isInHouseHost: (host) => inHouse.find(host) !== undefined,
       restorer,
       findReleaseDate: (id) => access.findReleaseDate(id),
       pack: packExportArchive,
@@ -116,6 +128,20 @@ export function createExportImportOperations(
   }
 }
 
+/** A fleet keeps evicted items in its bucket, and a mirror that evicts a seed's items can fetch them again. */
+function mayLoseItems({ config, fleet }: AssembledMirror, { isSeed }: Pick<ImportOptions, 'isSeed'>): boolean {
+  return fleet === undefined && !isSingleSealedMirror(config) && !isSeed
+}
+
+function watchEvictions(mirror: AssembledMirror) {
+  return watchImportEvictions({
+    ...mirror,
+    ledger: mirror.space.ledger,
+    listRepositories: async () => (await mirror.git?.operations.all()) ?? [],
+    countEvictions: async () => (await mirror.metrics.storage.evictions()).items,
+  })
+}
+
 /**
  * Creates the importers for one export or `providers mirror` directory. A reload can change the next import's limits.
  */
@@ -131,10 +157,15 @@ function createImporters(
     // Comparing two versions of a module would copy both from the seed.
     if (inPlace === undefined || item.kind !== 'module') await impactReporter.beforeVersion(item)
   }
+  // Otherwise, the later items of an import could evict one that has long been unused, before any other.
+  const onHeld = (name: string): void => {
+    if (mayLoseItems(mirror, { isSeed: isSeed === true })) mirror.usage.touch(name, 0)
+  }
   const exports = new CacheImporter({
     ...mirror,
     audit,
     beforeVersion,
+    onHeld,
     isSeed,
     onBaseline,
     repositories: git && {
@@ -168,6 +199,7 @@ function createImporters(
       ...mirror,
       audit,
       beforeVersion,
+      onHeld,
       readLockFile: parseLockFile,
       maxArchiveBytes,
     }),

@@ -155,7 +155,7 @@ export class ExportDependencyGapChecker {
 }
 
 export function formatExportGapCheckFailure(subject: string, cause = 'unknown error'): string {
-  return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
+  return `${subject} could not be checked: ${cause}. Test your roots with warm on the sealed mirror`
 }
 
 function describe({ address, ref }: ResolvedVersionChange, at: string): string {

@@ -1,6 +1,7 @@
 import type { ExportDependencyGap } from '../../../admin-api/transfer.ts'
 import { hasGitSourcePrefix, parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../../cache/item-name.ts'
+import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import { followsBranch } from '../../mirror/modules/module-change.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { SealedMirrorVersionIndex } from '../gaps/available-versions.ts'
@@ -8,6 +9,7 @@ import type { ExportImpactFinding } from '../gaps/compare-requirements.ts'
 import { ExportDependencyGapChecker, startExportGapCheckTimeout } from '../gaps/dependency-gap-checker.ts'
 import { buildExportImpactReport, type ExportImpactReportParts } from '../gaps/export-impact-report.ts'
 import type { ClientChoices, GapBaseline } from '../kinds/gap-baseline.ts'
+import { shortRefName } from '../kinds/repository/cached-refs.ts'
 import { getAddressFromItemName } from '../names/name-query.ts'
 import { assessImportedRefImpact, assessImportedVersionImpact } from './import-changes.ts'
 
@@ -15,6 +17,7 @@ export interface GapBaselineParts extends ExportImpactReportParts {
   /** All items that clients can get without an origin. */
   readonly listAvailable: (signal: AbortSignal) => Promise<{ readonly name: string; readonly digest?: string }[]>
   readonly sources: Pick<AllowedUpstreamSources, 'canFetch'>
+  readonly pins: Pick<PinSetStore, 'refsOf'>
 }
 
 export interface OpenBaselineGaps {
@@ -71,13 +74,14 @@ export async function assessChoices(
   address: string,
   states: Record<'before' | 'beforeGaps', ReadonlyMap<string, string>>,
   { checker, available, signal }: Comparison,
-  parts: ExportImpactReportParts,
+  parts: GapBaselineParts,
 ): Promise<ExportImpactFinding[]> {
   const hasRefs = hasGitSourcePrefix(address) || address.includes(' ')
   if (!hasRefs)
     return await assessImportedVersionImpact(address, { ...states, after: available.versionsOf(address) }, checker)
   const after = await readCurrentRefs(address, parts, signal)
-  return await assessImportedRefImpact(getAddressFromItemName(address), { ...states, after }, checker)
+  const isPinned = (name: string) => parts.pins.refsOf(address).some(({ ref }) => shortRefName(ref) === name)
+  return await assessImportedRefImpact(getAddressFromItemName(address), { ...states, after }, checker, isPinned)
 }
 
 /** The refs of a repository, or the one state of a module version that follows a branch. */

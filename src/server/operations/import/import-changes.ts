@@ -42,6 +42,7 @@ export async function assessImportedRefImpact(
   address: string,
   { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
   checker: ExportDependencyGapChecker,
+  isPinned: (ref: string) => boolean,
 ): Promise<ExportImpactFinding[]> {
   // Without any refs, it was purged.
   const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)
@@ -50,8 +51,9 @@ export async function assessImportedRefImpact(
   for (const [ref, commit] of changed) {
     const to = after.get(ref)
     if (to === undefined) {
+      // No transfer can bring it back, and an export keeps the branches that the pin sets of its own mirror use.
       findings.push({
-        kind: 'gap',
+        kind: isPinned(ref) ? 'gap' : 'notice',
         reason: `${address} no longer has ${ref}, because its name conflicts with a newer ref`,
       })
       continue

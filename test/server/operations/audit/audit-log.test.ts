@@ -115,7 +115,16 @@ test.each([
     await (code === 'INTERRUPTED' ? new Promise(() => undefined) : left.promise)
     throw FULL
   }
-  const prepared = { items: 1, names: ['a 1 linux_amd64'], omitted: 0, bytes: 1, warnings: [], gaps: 0, archive }
+  const prepared = {
+    items: 1,
+    names: ['a 1 linux_amd64'],
+    omitted: 0,
+    bytes: 1,
+    warnings: [],
+    gaps: 0,
+    changedReleases: [],
+    archive,
+  }
   await using server = await startAdminTestServer({ export: { prepare: async () => prepared } })
   const headers = { authorization: `Bearer ${TEST_ADMIN_TOKEN}` }
   const { body } = await fetch(`http://127.0.0.1:${server.port}/admin/api/v1/export`, { headers })
