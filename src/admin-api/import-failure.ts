@@ -1,11 +1,7 @@
-import { listFirst } from '../base/list-first.ts'
-import { pluralize } from '../base/plural.ts'
 import { isJobItemSuccessful } from './job-failure.ts'
 import { ACCEPT_PARTIAL_TRANSFER, type ImportItemResult, type ImportResult } from './transfer.ts'
 
 /* When an import counts as failed. This decides the exit code of the command, and the status of `POST /import`. */
-
-const MAX_NAMED = 3
 
 /** The result of one file, or of all files of a command. */
 export type ImportOutcome = Omit<ImportResult, 'next' | 'signer'>
@@ -25,12 +21,12 @@ export function describeEvictedImportItems({ items, evicted }: ImportOutcome): s
   const imported = new Set(items.filter(isJobItemSuccessful).map(({ item }) => item))
   const lost = evicted.items.filter((name) => imported.has(name))
   if (lost.length === 0) return undefined
-  return `the mirror evicted ${pluralize(lost.length, 'imported item')} (${listFirst(lost, MAX_NAMED)}), because ${evicted.limit}; make more room, and import again`
+  return `the mirror evicted ${summarize(lost, 'imported item')}, because ${evicted.limit}; make more room, and import again`
 }
 
 function describeRejected(rejected: readonly ImportItemResult[]): string {
   const names = rejected.map(({ item }) => item)
-  return `${pluralize(names.length, 'item')} could not be imported (${listFirst(names, MAX_NAMED)})`
+  return `${summarize(names, 'item')} could not be imported`
 }
 
 function describeMissing(outcome: ImportOutcome): string[] {
@@ -38,9 +34,12 @@ function describeMissing(outcome: ImportOutcome): string[] {
   const missing: string[] = []
   const evicted = describeEvictedImportItems(outcome)
   if (evicted !== undefined) missing.push(evicted)
-  if (skipped.length > 0)
-    missing.push(`it skipped ${pluralize(skipped.length, 'provider package')} (${listFirst(skipped, MAX_NAMED)})`)
-  if (gaps.length > 0 && !fetchesMissing)
-    missing.push(`its items are cached, but it has ${pluralize(gaps.length, 'gap')}, so roots that worked may now fail`)
+  if (skipped.length > 0) missing.push(`it skipped ${summarize(skipped, 'provider package')}`)
+  if (gaps.length > 0 && !fetchesMissing) missing.push('it leaves gaps, so roots that worked may now fail')
   return missing
+}
+
+/** `1 item (NAME)`, or `3 items (such as NAME)`. */
+function summarize(names: readonly string[], noun: string): string {
+  return names.length === 1 ? `1 ${noun} (${names[0]})` : `${names.length} ${noun}s (such as ${names[0]})`
 }

@@ -404,6 +404,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
 
     await using offline = await TestLaptop.create(first)
     await offline.configureBuiltIn({ address: '127.0.0.1:1', caPem: testbed.origin.caPem })
+    const later = join(cwd, 'later.tar')
+    await runAdminCommand(other, 'export', later, '--after', file)
+    const stdout = expect.stringContaining('gap: the export omits')
+    expect(await offline.terramirror(['import', '--local', later])).toMatchObject({ code: 1, stdout })
     expect(await offline.terramirror(['import', '--local', file])).toMatchObject({ code: 0 })
     const there = await offline.project(EVERYTHING)
     expect(await offline.exec(init, { cwd: there })).toMatchObject({

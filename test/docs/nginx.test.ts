@@ -126,7 +126,7 @@ describe.runIf(hasPrograms('nginx', 'curl'))('the nginx blocks in docs/operation
     await machine.write('mirror.tar', 'last week')
     relays.admin.cutAfterBytes = 2_000
     const output = await machine.run(`${ADMIN_FUNCTION}
-      terramirror export mirror.tar --strict --server $SERVER || echo "command: $?"
+      terramirror export mirror.tar --server $SERVER || echo "command: $?"
       ${recipe} || echo "curl: $?"`)
     relays.admin.cutAfterBytes = Number.POSITIVE_INFINITY
     expect(output).toMatch(/^command: 1\ncurl: (?:18|56)\n/)

@@ -119,7 +119,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     const url = new URL(raw.url)
     if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
     change.target = `${prepared.items} items${url.search.replace('?', TARGET_WORDS.query)}`
-    const failure = strict === 'true' ? findExportFailure(prepared) : undefined
+    const failure = strict === 'true' ? findExportFailure(prepared, selection) : undefined
     if (failure !== undefined) throw failure
     change.note('exported', prepared.names)
     // The client may have left before the stream started, or may stop reading it.

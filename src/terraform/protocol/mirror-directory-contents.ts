@@ -51,8 +51,8 @@ export class MirrorDirectoryContents {
   }
 
   /**
-   * The packages that clients find but an import does not read, as sorted lines for `warm --from-file`. A `VERSION.json`
-   * counts only if `index.json` lists its version, because `providers mirror` leaves those of deleted versions behind.
+   * The packages that clients find but an import does not read, as sorted lines for `warm --from-file`. A version's
+   * file counts only if `index.json` lists it, because `providers mirror` leaves those of deleted versions behind.
    */
   listSkipped(): string[] {
     const listed = [...this.#indexed]

@@ -18,8 +18,8 @@ test('a sealed replica serves and purges a shared Terragrunt release, which expo
     .toContain('"v1.0.6/"')
   for (const path of [release.sums, release.signature, release.archive])
     await expect.poll(async () => (await sealed.request(path)).body).toEqual(site.files.get(path))
-  const { headers } = await requestAdmin(await fleet.start(), '/export')
-  expect(headers['terramirror-items']).toBe('0')
+  const { headers } = await requestAdmin(await fleet.start(), '/export?strict=false')
+  expect(headers).toMatchObject({ 'terramirror-items': '0', 'terramirror-gaps': '0' })
   expect(decodeURIComponent(String(headers['terramirror-warning']))).toMatch(/terragrunt 1\.0\.6 \w+ is left out/)
   const purge = async (body: object) => (await requestAdmin(sealed, '/purge', { method: 'POST', body })).json.removed
   await requestAdmin(sealed, '/pins/tools', { method: 'PUT', body: { items: ['terragrunt@1.0.6'] } })

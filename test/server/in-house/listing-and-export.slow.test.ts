@@ -87,7 +87,8 @@ async function expectListedAndExported(publisher: TestMirror, mirror: TestMirror
 
   await writeFileTree(directory, { [`${MODULES}/0.8.0.zip`]: buildExecutableZip({ 'notes.txt': 'not a module' }) })
   const file = join(await tempDirectoryWithFiles(), 'all.tar')
-  expect(await captureCommandOutput(mirror, 'export', file)).toMatch(
+  expect(await captureCommandOutput(mirror, 'export', file)).toMatch(/^1 .*0\.8\.0 is left out/)
+  expect(await captureCommandOutput(mirror, 'export', file, '--no-strict')).toMatch(
     /^0 exported 6 items.*0\.8\.0 is left out: .*no \.tf/s,
   )
   // The export has cached them all. A module's size changes when it is packed, and an h1: hash may follow.

@@ -316,7 +316,7 @@ describe('unpublishing in a fleet', () => {
     await expect(downloadModuleFiles(replica, '1.0.0')).rejects.toThrow('NOT_FOUND')
     expect((await replica.archive(IN_HOUSE_PROVIDER, '1.0.0', 'linux_amd64')).status).toBe(404)
     expect([await fetchModuleVersions(replica), await fetchProviderVersions(replica)]).toEqual([[], []])
-    expect((await requestAdmin(replica, '/export')).headers['terramirror-items']).toBe('0')
+    expect((await requestAdmin(replica, '/export?strict=false')).headers['terramirror-items']).toBe('0')
   }, 60_000)
 
   test('old unreferenced published files are deleted from the bucket, unless a record is invalid', async () => {

@@ -61,6 +61,7 @@ test('an unreadable version stays listed and returns 502, so clients do not inst
   expect((await mirror.version(IN_HOUSE_PROVIDER, '1.0.0')).status).toBe(200)
   expect(await captureCommandOutput(mirror, 'list', '--modules')).toMatch(/^0 .*network\/aws +1\.0\.0/s)
   const exported = await captureCommandOutput(mirror, 'export', join(await tempDirectoryWithFiles(), 'all.tar'))
+  expect(exported).toMatch(/^1 /)
   for (const path of unreadable) expect(exported).toContain(`${path} of ${IN_HOUSE_HOST} is left out`)
   const source = await tempDirectoryWithFiles({ 'main.tf': 'locals {}' })
   expect(await captureCommandOutput(mirror, 'publish', source, IN_HOUSE_MODULE, '1.1.0')).toContain(

@@ -1,10 +1,13 @@
 import type { PreviousExportItem } from '../../../admin-api/incremental-export.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { ModuleVersionId } from '../../cache/item-name.ts'
 import { followsBranch } from '../../mirror/modules/module-change.ts'
-import type { OmittedItemGapParts } from '../import/omitted-item-gaps.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 
-export type ChangedReleaseParts = Pick<OmittedItemGapParts, 'readModule'>
+export interface ChangedReleaseParts {
+  readonly readModule: (id: ModuleVersionId) => Promise<ModuleRecord | undefined>
+}
 
 type Item = { readonly id: ItemVersion; readonly name: string; readonly digest?: string }
 

@@ -2,22 +2,21 @@ import { ACCEPT_PARTIAL_TRANSFER, CHANGED_RELEASE_REMEDIES } from '../../../admi
 import { MirrorError } from '../../../base/errors.ts'
 import { pluralize } from '../../../base/plural.ts'
 import type { PreparedExport } from './export.ts'
+import type { ExportSelection } from './export-selection.ts'
 
 /** Keeps the response readable. The log has all warnings. */
 const MAX_PROBLEMS = 200
+const PIN_SET_REMEDY = "Add missing items to the set's own warm command, because --pin replaces the set"
 
 /** Why a strict export fails; undefined if it succeeds. The command gets this verdict from the API. */
-export function findExportFailure({
-  items,
-  warnings,
-  gaps,
-  changedReleases,
-}: PreparedExport): MirrorError<'EXPORT_INCOMPLETE'> | undefined {
+export function findExportFailure(
+  { items, warnings, gaps, changedReleases }: PreparedExport,
+  { pins }: Pick<ExportSelection, 'pins'>,
+): MirrorError<'EXPORT_INCOMPLETE'> | undefined {
   if (items === 0) return createFailure('there is nothing to export', warnings, 'NOTHING_SELECTED')
   if (gaps > 0) {
-    const remedy =
-      "Warm what is missing. For a pin set, add it to the set's own warm command, because --pin replaces the set"
-    const message = `nothing was exported, because the export has ${pluralize(gaps, 'gap')}. ${remedy}. ${ACCEPT_PARTIAL_TRANSFER}`
+    const reason = `nothing was exported, because the export has ${pluralize(gaps, 'gap')}`
+    const message = [reason, ...(pins === undefined ? [] : [PIN_SET_REMEDY]), ACCEPT_PARTIAL_TRANSFER].join('. ')
     return createFailure(message, warnings.slice(0, gaps))
   }
   if (changedReleases.length === 0) return undefined

@@ -1,6 +1,7 @@
 import prettyBytes from 'pretty-bytes'
 import { isJobItemSuccessful } from '../../../admin-api/job-failure.ts'
 import type { ImportItemResult, ImportResult } from '../../../admin-api/transfer.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
@@ -34,7 +35,8 @@ export async function watchImportEvictions(parts: ImportEvictionWatchParts): Pro
   const countBefore = await parts.countEvictions()
   const before = await listCached(parts)
   return async (items, signal) => {
-    await waitForTrim(parts, signal)
+    const limit = AbortSignal.any([signal, AbortSignal.timeout(TRIM_WAIT_MS)])
+    await settledWithin(waitForTrim(parts, limit), TRIM_WAIT_MS)
     // A purge also removes items, but the limits are not to blame for that.
     if ((await parts.countEvictions()) === countBefore) return undefined
     const kept = new Set((await listCached(parts)).map(toPinKey))
@@ -50,8 +52,7 @@ async function listCached({ inventory, listRepositories }: ImportEvictionWatchPa
 }
 
 /** The last items of an import can start a trim, which would evict its first items just after the response. */
-async function waitForTrim(parts: ImportEvictionWatchParts, signal: AbortSignal): Promise<void> {
-  const limit = AbortSignal.any([signal, AbortSignal.timeout(TRIM_WAIT_MS)])
+async function waitForTrim(parts: ImportEvictionWatchParts, limit: AbortSignal): Promise<void> {
   while ((await parts.ledger.isTrimDue()) && (await hasEvictableItems(parts))) {
     parts.ledger.reevaluate()
     if (!(await nextPoll(limit, TRIM_POLL_MS))) return

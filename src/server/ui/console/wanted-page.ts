@@ -24,7 +24,7 @@ const MAX_TARGET_LENGTH = 600
 const TRANSFER_STEPS = [
   { caption: '1. At this mirror', code: 'terramirror wanted > wanted.txt' },
   {
-    caption: '2. At a mirror that can reach the origins',
+    caption: '2. At a mirror that can reach the origins, with a --platform for each of your platforms',
     code: 'terramirror warm --from-file wanted.txt --pin wanted\nterramirror export wanted.tar --pins wanted',
   },
   { caption: '3. At this mirror', code: 'terramirror import wanted.tar' },

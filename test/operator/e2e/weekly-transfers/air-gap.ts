@@ -95,9 +95,11 @@ export class AirGappedSite {
 
   async #import({ name, file, earlier }: ExportTransfer): Promise<Notices> {
     const { code, stdout, stderr } = await runAdminCommand(this.#sealed, 'import', file, '--json', '--quiet')
-    if (code !== 0) throw new Error(`the import of ${name} failed: ${stdout}${stderr}`)
-    const result: { changes?: string[]; gaps?: { reason: string; wanted?: string }[] } = JSON.parse(stdout)
+    const result: { changes?: string[]; gaps?: { reason: string; wanted?: string }[] } = JSON.parse(stdout || '{}')
     const { changes = [], gaps = [] } = result
+    const isRejected = stderr.includes('could not be imported')
+    if (isRejected || code !== Math.min(gaps.length, 1))
+      throw new Error(`the import of ${name} exited with ${code}: ${stdout}${stderr}`)
     this.#journal.record('import', name, ...changes, ...gaps.map(({ reason }) => `gap: ${reason}`))
     const omitted = gaps.map(({ reason }) => reason).filter((reason) => reason.startsWith('the export omits'))
     if (omitted.length > 0 && earlier.every((each) => this.#importedFiles.has(each)))

@@ -79,8 +79,7 @@ export class SimulatedCompany {
 
   /** Replaces the roots that can no longer be warmed, such as one whose branch is gone. */
   async repair(team: SimulatedTeam): Promise<void> {
-    for (const root of team.roots)
-      if ((await this.#warm(team, [root], '--strict')).code !== 0) this.replaceRoot(team, root)
+    for (const root of team.roots) if ((await this.#warm(team, [root])).code !== 0) this.replaceRoot(team, root)
   }
 
   /** Returns what `warm --pin` promised. A week is successful if nothing but a broken example is not covered. */
@@ -92,7 +91,7 @@ export class SimulatedCompany {
     const examples = brokenExample
       ? [{ name: '.', files: { 'main.tf': '', 'examples/old/main.tf': BROKEN_EXAMPLES[brokenExample] } }]
       : []
-    const flags = ['--pin', name, '--json', '--quiet', ...(brokenExample ? [] : ['--strict'])]
+    const flags = ['--pin', name, '--json', '--quiet', ...(brokenExample ? ['--no-strict'] : [])]
     const result = await this.#warm(team, [...roots, ...examples], ...flags)
     const job = Job.parse(JSON.parse(result.stdout))
     const isSuccess = result.code === 0 && job.coverage?.notCoveredCount === examples.length
@@ -104,18 +103,16 @@ export class SimulatedCompany {
     return uses.map((use) => ({ ...use, serial: use.root.follows && internet.serialOf(use.root.follows) }))
   }
 
-  async #checkPinSet(team: SimulatedTeam, job: Job, { code, stdout, stderr }: CommandResult): Promise<void> {
+  async #checkPinSet(team: SimulatedTeam, job: Job, { code }: CommandResult): Promise<void> {
     const { online, journal } = this.#world
     const shown = await runAdminCommand(online, 'pin', 'show', team.name, '--json')
     const pinned: string[] = shown.code === 0 ? JSON.parse(shown.stdout).items : []
     const removed = team.pinned.filter((item) => !pinned.includes(item))
     team.pinned = pinned
-    if (code !== 0 || stdout.includes('UPSTREAM_')) {
-      if (removed.length > 0) journal.violate(`a warm with a failure removed pins of ${team.name}`, ...removed)
+    if (code !== 0 || team.brokenExample) {
+      if (removed.length > 0) journal.violate(`an incomplete warm removed pins of ${team.name}`, ...removed)
     } else if (pinned.length !== job.outcomes.done + job.outcomes.held)
       journal.violate(`a successful warm did not replace the set ${team.name}`, ...pinned)
-    else if (team.brokenExample && !removed.every((item) => stderr.includes(item)))
-      journal.violate(`an incomplete warm removed pins of ${team.name} without notice`, ...removed)
   }
 
   /** True if the set `wanted` now has the whole list. */
@@ -123,15 +120,7 @@ export class SimulatedCompany {
     const { testbed, online, journal } = this.#world
     const file = testbed.newPath()
     await writeFile(file, list)
-    const { code, stdout, stderr } = await runAdminCommand(
-      online,
-      'warm',
-      '--from-file',
-      file,
-      '--strict',
-      '--pin',
-      'wanted',
-    )
+    const { code, stdout, stderr } = await runAdminCommand(online, 'warm', '--from-file', file, '--pin', 'wanted')
     journal.record('wanted list is warmed', list, code === 0 ? '' : stdout + stderr)
     return code === 0
   }
@@ -142,7 +131,8 @@ export class SimulatedCompany {
     const [name, file] = [`#${++this.#exports} of ${set ?? 'the whole cache'}`, testbed.newPath()]
     // The guide exports the wanted list in full.
     const previous = isIncremental && set !== 'wanted' ? this.#lastExports.get(set) : undefined
-    const flags = [...(set ? ['--pins', set] : []), ...(previous ? ['--after', previous.file] : [])]
+    // The air gap must also cope with the gaps that a strict export of a pin set would stop.
+    const flags = [...(set ? ['--pins', set, '--no-strict'] : []), ...(previous ? ['--after', previous.file] : [])]
     const { code, stderr } = await runAdminCommand(online, 'export', file, '--quiet', ...flags)
     journal.record(set ? 'pins are exported' : 'cache is exported', name, stderr)
     const transfer = { name, file, promised, earlier: previous ? [...previous.earlier, previous.file] : [] }

@@ -15,7 +15,7 @@ export interface SimulatedTeam {
   failedWarms: number
   /** The items of its pin set. */
   pinned: readonly string[]
-  /** While it has such an example, the team warms without `--strict`. */
+  /** While it has such an example, the team warms with `--no-strict`. */
   brokenExample?: keyof typeof BROKEN_EXAMPLES | undefined
 }
 

@@ -50,7 +50,8 @@ test('commands and doctor name an unreadable record, and work as soon as it can 
   await expectCause(mirror, ['verify'], 1)
   await expectCause(mirror, ['purge', '--unpinned', '--yes'], 1)
   await expectCause(mirror, ['export', testbed.newPath()], 1)
-  await expectCause(mirror, ['export', testbed.newPath(), `${REGISTRY_HOST}/acme/a`], 0)
+  await expectCause(mirror, ['export', testbed.newPath(), `${REGISTRY_HOST}/acme/a`], 1)
+  await expectCause(mirror, ['export', testbed.newPath(), `${REGISTRY_HOST}/acme/a`, '--no-strict'], 0)
   await expectCause(mirror, ['stats'], 0)
   expect(await runDoctorCheck(mirror.directory, 'cache')).toMatch(new RegExp(`^warning: .*${CAUSE.source}`))
 

@@ -190,7 +190,8 @@ describe('an export', () => {
       `${REGISTRY_HOST}/acme/gadget 2.0.0`,
       `${REGISTRY_HOST}/acme/absent 1.0.0`,
     )
-    const { stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'release', '--json')
+    const partial = ['--pins', 'release', '--no-strict']
+    const { stdout, stderr } = await run(online, 'export', join(directory, 'part.tar'), ...partial, '--json')
     expect(JSON.parse(stdout).warnings).toEqual([expect.stringContaining('acme/absent 1.0.0 is left out')])
     expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${REGISTRY_HOST}/acme/absent 1.0.0 is left out`])
     const count = async (...args: string[]) => {
@@ -200,7 +201,7 @@ describe('an export', () => {
     }
     expect(await count(WIDGET)).toBe(1)
     expect(await count('acme/widget')).toBe(1)
-    expect(await count('--pins', 'release')).toBe(1)
+    expect(await count(...partial)).toBe(1)
     const setAt = new Date().toISOString()
     await run(online, 'pin', 'set', 'later', `${REGISTRY_HOST}/acme/gadget 2.0.0`)
     const recent = await run(online, 'export', join(directory, 'part.tar'), '--pins', 'later', '--since', setAt)

@@ -168,7 +168,7 @@ test('after any number of exports, a provider from a lock file is signed, and a 
   for (const name of ['first.tar', 'second.tar']) {
     expect((await run(mirror, 'export', join(root, name))).code).toBe(0)
     mirror = mirrors.use(await startMirror({ origin, config: { ...withSignatures('whenListed'), mode: 'sealed' } }))
-    expect((await run(mirror, 'import', join(root, name), '--strict')).code).toBe(0)
+    expect((await run(mirror, 'import', join(root, name))).code).toBe(0)
     expect([await countKeys(mirror, 'acme/widget'), await countKeys(mirror, 'acme/unsigned')]).toEqual([1, 0])
   }
   await mirror.reload({ ...withSignatures('required'), mode: 'sealed' })
@@ -185,7 +185,7 @@ test('import accepts an h1: hash from a lock file inside the mirror directory', 
   expect(await importDirectory(mirror, copy)).toMatchObject({ exitCode: 0, outcome: 'done' })
 })
 
-test('import names each provider that clients find in a directory but it skips, which fails only --strict', async () => {
+test('import names each provider that clients find in a directory but it skips, and fails unless it has --no-strict', async () => {
   const mixed = join(root, 'mixed')
   await cp(directory, mixed, { recursive: true })
   for (const version of ['1.0.0', '1.1.0']) await mkdir(join(mixed, WIDGET, version, PLATFORM), { recursive: true })
@@ -194,8 +194,11 @@ test('import names each provider that clients find in a directory but it skips, 
   await symlink(PLATFORM, join(mixed, WIDGET, '1.1.0', 'windows_386'))
   await symlink(join(mixed, FILE), join(mixed, FILE.replace('1.0.0', '1.2.0')))
   await cp(join(mixed, FILE), join(mixed, FILE.replace('1.0.0', '1.3.0').replace('acme', 'Acme')))
-  expect(await run(online, 'import', mixed)).toMatchObject({ code: 0, stderr: expect.stringContaining('--from-file') })
-  const { code, stdout } = await run(online, 'import', mixed, '--strict', '--json')
+  expect(await run(online, 'import', mixed, '--no-strict')).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining('--from-file'),
+  })
+  const { code, stdout } = await run(online, 'import', mixed, '--json')
   const skipped = [`1.1.0 ${PLATFORM}`, '1.1.0 windows_386', `1.2.0 ${PLATFORM}`, `1.3.0 ${PLATFORM}`].map(
     (each) => `${WIDGET} ${each}`,
   )

@@ -45,7 +45,7 @@ export class AirGapTestbed {
   }
 
   async pin(set: string, ...args: string[]): Promise<void> {
-    await this.run('warm', '--strict', '--pin', set, ...args)
+    await this.run('warm', '--pin', set, ...args)
   }
 
   /** Returns the path of the file. */
@@ -55,9 +55,9 @@ export class AirGapTestbed {
     return file
   }
 
-  /** Exports a pin set, and imports it with `--strict`. */
+  /** Exports a pin set despite any predicted gap, and imports it. */
   async transfer(set: string): Promise<CommandResult> {
-    return await runAdminCommand(this.sealed, 'import', '--strict', await this.export('--pins', set))
+    return await runAdminCommand(this.sealed, 'import', await this.export('--pins', set, '--no-strict'))
   }
 
   /** Clones and then checks out a ref, as clients do. Returns the text of `main.tf`. */

@@ -14,7 +14,7 @@ describe.runIf(findGitHttpBackend())('cached items that a policy bans later', ()
   let testbed: GitTestbed
   let mirror: InProcessTestMirror
   const setPolicy = (policy: object) => mirror.reload(testbed.options({ policy }).config ?? {})
-  const exportAll = () => runAdminCommand(mirror, 'export', testbed.newPath(), '--strict')
+  const exportAll = () => runAdminCommand(mirror, 'export', testbed.newPath())
 
   beforeAll(async () => {
     testbed = await GitTestbed.open()

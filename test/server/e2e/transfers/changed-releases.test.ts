@@ -20,7 +20,7 @@ async function writeAsOlderRelease(file: string): Promise<string> {
 }
 
 describe.runIf(findGitHttpBackend())('export --after', () => {
-  test('warns of exactly the items that an import rejects, and --strict writes no file', async () => {
+  test('names exactly the items that an import rejects, and writes a file only with --no-strict', async () => {
     const { testbed, sealed } = airGap
     const { origin } = testbed
     const [moved, kept] = [await testbed.publish('moved'), await testbed.publish('kept')]
@@ -46,7 +46,7 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     ]
     await airGap.run('warm', ...items, provider('switched'), '--platform=linux_amd64')
     const full = await airGap.export()
-    const omitting = await airGap.export('--after', full, '--strict')
+    const omitting = await airGap.export('--after', full)
     await runAdminCommand(sealed, 'import', full)
 
     await moved.commit({ 'main.tf': '# moved' })
@@ -68,7 +68,15 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     const toAddresses = (names: string[]) => names.map((name) => name.split(' ')[0]).sort()
     const file = testbed.newPath()
     for (const previous of [full, omitting, await writeAsOlderRelease(full), await writeAsOlderRelease(omitting)]) {
-      const { code, stdout } = await runAdminCommand(fresh, 'export', file, '--after', previous, '--json')
+      const { code, stdout } = await runAdminCommand(
+        fresh,
+        'export',
+        file,
+        '--after',
+        previous,
+        '--no-strict',
+        '--json',
+      )
       const warnings: string[] = JSON.parse(stdout).warnings
       expect({ code, advice: warnings.pop() }).toEqual({ code: 0, advice: expect.stringContaining('new chain') })
       expect(toAddresses(warnings)).toEqual(changed)
@@ -80,12 +88,13 @@ describe.runIf(findGitHttpBackend())('export --after', () => {
     expect(toAddresses(imported.filter(({ code }) => code !== undefined).map(({ item }) => item))).toEqual(changed)
 
     const unwritten = testbed.newPath()
-    const { code, stderr } = await runAdminCommand(fresh, 'export', unwritten, '--after', full, '--strict')
+    const { code, stderr } = await runAdminCommand(fresh, 'export', unwritten, '--after', full)
     expect({ code, isWritten: existsSync(unwritten) }).toEqual({ code: 1, isWritten: false })
+    expect(stderr.match(/ changed since /g)).toHaveLength(changed.length)
     expect(stderr).toMatch(/a release has changed.*purge .* with --forget.*without --after.*start a new chain/)
   })
 
-  test('warns of an annotated tag that it cannot compare, without failing --strict', async () => {
+  test('warns of an annotated tag that it cannot compare, without failing', async () => {
     const { testbed } = airGap
     const repository = await testbed.publish('unlisted')
     const other = await testbed.publish('other')

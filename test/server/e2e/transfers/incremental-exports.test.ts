@@ -26,7 +26,7 @@ async function cache(type: string, version: string, options: Partial<PublishProv
 }
 
 async function importStrictly(file: string, mirror: TestMirror = airGap.sealed) {
-  const { code, stdout } = await runAdminCommand(mirror, 'import', file, '--strict', '--json')
+  const { code, stdout } = await runAdminCommand(mirror, 'import', file, '--json')
   const { items, gaps }: { items: { item: string }[]; gaps: { reason: string; wanted?: string }[] } = JSON.parse(stdout)
   return { code, items: items.map(({ item }) => item), gaps }
 }
@@ -42,7 +42,7 @@ function createChain(...selection: string[]): (...flags: string[]) => Promise<st
 
 describe('providers', () => {
   test('with a fifth of the items changed, the file is about a fifth of the size, week after week', async () => {
-    const next = createChain('--pins=fifth', '--strict')
+    const next = createChain('--pins=fifth')
     const versions = Array.from({ length: 7 }, (_, minor) => `1.${minor}.0`)
     for (const version of versions) await cache('fifth', version, { archiveBytes: 300_000 })
     const sizes: number[] = []
@@ -79,7 +79,7 @@ describe('providers', () => {
     const gaps = [{ reason: expect.stringContaining(`omits ${wanted}, but this mirror lacks it`), wanted }]
     for (const file of later) expect(await importStrictly(file)).toMatchObject({ code: 1, gaps })
     expect(await listWanted()).toContain(wanted)
-    expect(await runAdminCommand(airGap.sealed, 'import', '--strict', ...later, lost)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(airGap.sealed, 'import', ...later, lost)).toMatchObject({ code: 0 })
     expect(await listWanted()).not.toContain(wanted)
   })
 
@@ -120,7 +120,7 @@ describe('providers', () => {
     await cache('narrow', '1.1.0')
     await airGap.online.archive('acme/narrow', '1.0.0', 'darwin_arm64')
     await airGap.pin('narrow', 'acme/narrow@1.0.0', '--platform=all')
-    const flags = ['--pins=narrow', '--strict', '--after', await next()]
+    const flags = ['--pins=narrow', '--after', await next()]
     await airGap.pin('narrow', 'acme/narrow@1.0.0', 'acme/narrow@1.1.0', '--platform=all')
     expect(await runAdminCommand(airGap.online, 'export', airGap.testbed.newPath(), ...flags)).toMatchObject({
       code: 1,
@@ -139,7 +139,7 @@ describe('providers', () => {
     let previous = airGap.testbed.newPath()
     const next = async () => {
       const file = airGap.testbed.newPath()
-      await runAdminCommand(online, 'export', file, '--after', previous)
+      await runAdminCommand(online, 'export', file, '--after', previous, '--no-strict')
       previous = file
       return file
     }
@@ -251,7 +251,7 @@ describe.runIf(findGitHttpBackend())('modules and repositories', () => {
     await run('export', first)
     const listRepeated = async (...flags: string[]) => {
       const file = airGap.testbed.newPath()
-      await run('export', file, '--after', first, '--strict', ...flags)
+      await run('export', file, '--after', first, ...flags)
       return (await importStrictly(file)).items.sort()
     }
     const moving = ['by-branch', 'by-default', 'by-moving'].map(getGitItemName)
@@ -354,7 +354,7 @@ describe('the command', () => {
 
   test('a name that promises compression gets a warning', async () => {
     await createPrevious()
-    expect(await airGap.run('export', 'x.tar.zst', 'acme/input', '--strict')).toContain('x.tar.zst will be a plain tar')
+    expect(await airGap.run('export', 'x.tar.zst', 'acme/input')).toContain('x.tar.zst will be a plain tar')
     expect(await airGap.run('export', 'x.tar', 'acme/input')).not.toContain('plain tar')
   })
 })

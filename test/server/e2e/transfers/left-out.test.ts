@@ -17,15 +17,15 @@ async function publishModule(name: string, files: Record<string, string>, { vers
 }
 
 describe.runIf(findGitHttpBackend())('registry modules', () => {
-  test('a Git LFS pointer fails only warm --strict, cached or not, unless GIT_LFS_SKIP_SMUDGE is set', async () => {
+  test('a Git LFS pointer fails a strict warm, cached or not, unless GIT_LFS_SKIP_SMUDGE is set', async () => {
     const source = await publishModule('function', { ...RULE, 'a.png': POINTER, 'code.zip': POINTER })
     const root = await airGap.write({ 'main.tf': `module "a" { source = "${source}" }` })
     const stdout = expect.stringContaining(`main.tf:1: ${source} 1.0.0 has files in Git LFS, such as code.zip`)
-    expect(await warm(root)).toMatchObject({ code: 0, stdout })
+    expect(await warm(root, '--no-strict')).toMatchObject({ code: 0, stdout })
     for (const flag of ['--quiet', '--dry-run', '--no-follow-modules'])
-      expect(await warm(root, '--strict', flag), flag).toMatchObject({ code: 1, stdout })
+      expect(await warm(root, flag), flag).toMatchObject({ code: 1, stdout })
     expect((await warm(root, '--json')).stdout).toContain('"notCoveredCount":1,"pointerCount":1')
-    expect(await airGap.run('warm', root, '--strict', '--env', 'GIT_LFS_SKIP_SMUDGE=1')).not.toContain('LFS')
+    expect(await airGap.run('warm', root, '--env', 'GIT_LFS_SKIP_SMUDGE=1')).not.toContain('LFS')
   })
 
   test('a pointer outside the called directories, or a picture that no file names, is only a warning', async () => {
@@ -46,48 +46,48 @@ describe.runIf(findGitHttpBackend())('registry modules', () => {
     const source = await publishModule('many', files, { directory: '//top' })
     const stdout = expect.stringContaining('Git LFS')
     for (const [directory, code] of Object.entries({ code: 1, co: 0, caller: 1, documented: 0, site: 1, glob: 1 }))
-      expect(await warm('--strict', `--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
+      expect(await warm(`--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
   })
 
   test('a pointer in an example is only a warning, unless that example is called', async () => {
     const example = { 'examples/full/main.tf': 'locals { a = file("code.zip") }', 'examples/full/code.zip': POINTER }
     const source = await publishModule('example', { ...RULE, ...example })
     const stdout = expect.stringContaining('Git LFS, such as examples/full/code.zip')
-    expect(await warm('--strict', '--pin=example', source)).toMatchObject({ code: 0, stdout })
-    expect(await warm('--strict', `--module=${source}//examples/full`)).toMatchObject({ code: 1, stdout })
+    expect(await warm('--pin=example', source)).toMatchObject({ code: 0, stdout })
+    expect(await warm(`--module=${source}//examples/full`)).toMatchObject({ code: 1, stdout })
   })
 
   test.each([
     ['rule', RULE],
     ['pointer', { 'code.zip': POINTER }],
   ])('a Git LFS %s alone is not reported', async (name, files) => {
-    expect(await airGap.run('warm', '--strict', await publishModule(name, files))).not.toContain('LFS')
+    expect(await airGap.run('warm', await publishModule(name, files))).not.toContain('LFS')
   })
 
   test('a new version with Git LFS pointers is no gap in export or import', async () => {
     for (const [version, files] of Object.entries({ '1.0.0': {}, '1.1.0': { ...RULE, 'code.zip': POINTER } })) {
       const source = await publishModule('grown', files, { version })
       const listPinned = async () => JSON.parse(await airGap.run('pin', 'show', 'grown', '--json')).items
-      await runAdminCommand(airGap.online, 'warm', source, version, '--pin=grown', '--strict')
+      await runAdminCommand(airGap.online, 'warm', source, version, '--pin=grown')
       expect(await listPinned()).toContain(`${source} 1.0.0`)
-      await airGap.run('warm', source, version, '--pin=grown')
-      expect(await listPinned()).toEqual([`${source} ${version}`])
-      const file = await airGap.export('--pins=grown', '--strict')
-      expect(await runAdminCommand(airGap.sealed, 'import', '--strict', file)).toMatchObject({ code: 0 })
+      await airGap.run('warm', source, version, '--pin=grown', '--no-strict')
+      expect(await listPinned()).toContain(`${source} ${version}`)
+      const file = await airGap.export('--pins=grown')
+      expect(await runAdminCommand(airGap.sealed, 'import', file)).toMatchObject({ code: 0 })
     }
   })
 
-  test('export --layout mirror --strict succeeds, and names the modules and repositories that it leaves out', async () => {
+  test('export --layout mirror succeeds, and names the modules and repositories that it leaves out', async () => {
     await airGap.testbed.origin.publish({ provider: 'acme/static', version: '1.0.0' })
     const [source, repository] = [await publishModule('static', {}), getGitItemName('static-1.0.0')]
     await airGap.pin('static', 'acme/static', source, repository)
-    const command = ['export', airGap.testbed.newPath(), '--layout=mirror', '--strict']
+    const command = ['export', airGap.testbed.newPath(), '--layout=mirror']
     expect(await airGap.run(...command, '--pins=static')).toContain(`leaves out ${source} 1.0.0, ${repository};`)
     expect(await airGap.run(...command, 'acme/static', '1.0.0')).not.toContain('leaves out')
   })
 })
 
-test('a platform with broken metadata fails only warm --platform all --strict, also after a restart', async () => {
+test('a platform with broken metadata fails only a strict warm with --platform all, also after a restart', async () => {
   const { origin } = airGap.testbed
   await origin.publish({
     provider: 'acme/broken',
@@ -97,12 +97,12 @@ test('a platform with broken metadata fails only warm --platform all --strict, a
   })
   const all = ['acme/broken@1.0.0', '--platform=all']
   const stdout = expect.stringContaining('acme/broken 1.0.0: darwin_arm64 is left out')
-  expect(await warm(...all)).toMatchObject({ code: 0, stdout })
-  expect(await warm(...all, '--strict')).toMatchObject({ code: 1, stdout })
-  await airGap.run('warm', 'acme/broken@1.0.0', '--strict')
+  expect(await warm(...all, '--no-strict')).toMatchObject({ code: 0, stdout })
+  expect(await warm(...all)).toMatchObject({ code: 1, stdout })
+  await airGap.run('warm', 'acme/broken@1.0.0')
   await airGap.online.restart()
-  expect(await warm(...all, '--strict', '--dry-run')).toMatchObject({ code: 1, stdout })
+  expect(await warm(...all, '--dry-run')).toMatchObject({ code: 1, stdout })
   await airGap.online.restart()
   using _ = origin.fault({ provider: 'acme/broken' }, { status: 403 })
-  expect(await warm(...all, '--strict')).toMatchObject({ code: 1, stdout: expect.stringContaining('may be left out') })
+  expect(await warm(...all)).toMatchObject({ code: 1, stdout: expect.stringContaining('may be left out') })
 })

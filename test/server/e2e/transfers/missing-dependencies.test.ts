@@ -41,19 +41,19 @@ async function exportLinuxOnly(name: string): Promise<string> {
   await airGap.pin(name, `acme/${name}@1.0.0`, ...BOTH)
   expect((await airGap.transfer(name)).code).toBe(0)
   await airGap.pin(`${name}-linux`, `acme/${name}@1.1.0`)
-  return await airGap.export('--pins', `${name}-linux`)
+  return await airGap.export('--pins', `${name}-linux`, '--no-strict')
 }
 
 describe('a newer provider version that lacks a platform', () => {
-  test('import --strict fails for a missing platform until it is transferred from the wanted list', async () => {
+  test('import fails for a missing platform until it is transferred from the wanted list', async () => {
     const file = await exportLinuxOnly('alpha')
-    const first = await runAdminCommand(airGap.sealed, 'import', file)
+    const first = await runAdminCommand(airGap.sealed, 'import', file, '--no-strict')
     expect(first).toMatchObject({ code: 0, stdout: expect.stringContaining('acme/alpha 1.1.0 lacks darwin_arm64') })
-    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
+    expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(1)
     const list = await airGap.write({ wanted: (await listWanted('alpha')).join('\n') })
     await airGap.pin('wanted', '--from-file', `${list}/wanted`)
     expect((await airGap.transfer('wanted')).code).toBe(0)
-    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
+    expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(0)
   })
 
   test('a missing platform is reported when an older version arrives later, and for each newer version', async () => {
@@ -69,9 +69,9 @@ describe('a newer provider version that lacks a platform', () => {
 
   test('a missing platform is no longer reported after `wanted --clear`', async () => {
     const file = await exportLinuxOnly('beta')
-    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(1)
+    expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(1)
     await runAdminCommand(airGap.sealed, 'wanted', '--clear')
-    expect((await runAdminCommand(airGap.sealed, 'import', file, '--strict')).code).toBe(0)
+    expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(0)
   })
 
   test('a missing platform is reported by the next import if the first import was interrupted', async () => {
@@ -89,29 +89,27 @@ describe('a newer provider version that lacks a platform', () => {
     const file = await exportLinuxOnly('delta')
     await airGap.pin('delta-mac', 'acme/delta@1.1.0', '--platform=darwin_arm64')
     expect(
-      (await runAdminCommand(airGap.sealed, 'import', '--strict', file, await airGap.export('--pins', 'delta-mac')))
-        .code,
+      (await runAdminCommand(airGap.sealed, 'import', file, await airGap.export('--pins', 'delta-mac'))).code,
     ).toBe(0)
     await using banning = await airGap.testbed.start({
       mode: 'sealed',
       policy: { versions: { [`${REGISTRY_HOST}/acme/delta`]: '!= 1.1.0' } },
     })
-    expect(
-      (await runAdminCommand(banning, 'import', '--strict', await airGap.export('--pins', 'delta'), file)).code,
-    ).toBe(0)
+    expect((await runAdminCommand(banning, 'import', await airGap.export('--pins', 'delta'), file)).code).toBe(0)
   })
 
-  test('export --strict fails for a missing platform, unless only online clients use that platform', async () => {
+  test('a missing platform stops only a tar of a pin set, unless only online clients use that platform', async () => {
     await exportLinuxOnly('epsilon')
     const file = airGap.testbed.newPath()
-    for (const selection of ['acme/epsilon', '--pins=epsilon-linux']) {
-      const result = await runAdminCommand(airGap.online, 'export', file, selection, '--strict')
-      expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining('1.1.0 lacks darwin_arm64') })
-    }
+    const stderr = expect.stringContaining('1.1.0 lacks darwin_arm64')
+    const exportTo = (path: string, ...args: string[]) => runAdminCommand(airGap.online, 'export', path, ...args)
+    for (const selection of [[], ['acme/epsilon'], ['--pins=epsilon-linux', '--layout=mirror']])
+      expect(await exportTo(airGap.testbed.newPath(), ...selection)).toMatchObject({ code: 0, stderr })
+    expect(await exportTo(file, '--pins=epsilon-linux')).toMatchObject({ code: 1, stderr })
     expect(existsSync(file)).toBe(false)
     expect(await listWanted('epsilon', airGap.online)).toEqual([`${REGISTRY_HOST}/acme/epsilon 1.1.0 darwin_arm64`])
     await airGap.run('pin', 'delete', 'epsilon')
-    await airGap.export('--pins=epsilon-linux', '--strict')
+    await airGap.export('--pins=epsilon-linux')
   })
 })
 
@@ -249,7 +247,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
         'new/main.tf': text,
       }),
     )
-    await airGap.export('acme/quiet/aws', '--strict')
+    await airGap.export('acme/quiet/aws')
     expect(await airGap.transfer('quiet')).toMatchObject({
       code: 0,
       stdout: expect.stringContaining('1.1.0 can replace 1.0.0'),
@@ -300,7 +298,9 @@ describe.skipIf(findGitHttpBackend() === undefined)('a branch that moves', () =>
     await repository.commit({ 'main.tf': formatProviderRequirement('anchor') })
     airGap.testbed.expire()
     await airGap.run('refresh', 'acme/floating/aws', '1.0.0')
-    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
+    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'floating', '--no-strict')).toMatch(
+      /gap: .*acme\/anchor/,
+    )
     expect((await airGap.transfer('floating')).stdout).toMatch(/1\.0\.0 moved from .*gap: .*acme\/anchor/s)
   })
 

@@ -33,14 +33,14 @@ async function pinLastWeek() {
 
 describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover everything', () => {
   test.each([
-    ['an upstream error', 'nothing', [], { code: 0, moves: true, replaces: false }],
-    ['a missing provider', 'nothing', [], { code: 0, moves: true, replaces: true }],
-    ['a syntax error', 'nothing', [], { code: 0, moves: true, replaces: true }],
-    ['a missing provider', 'nothing', ['--strict'], { code: 1, moves: true, replaces: false }],
-    ['an upstream error', 'a source that is not mirrored', [], { code: 1, moves: true, replaces: false }],
-    ['a source that is not mirrored', 'an upstream error', [], { code: 1, moves: false, replaces: false }],
-    ['a source that is not mirrored', 'a missing provider', [], { code: 1, moves: false, replaces: false }],
-  ] as const)('with %s in an example, %s in the root and the flags %j: %j', async (example, root, flags, expected) => {
+    ['an upstream error', 'nothing', ['--no-strict'], { code: 0, moves: true }],
+    ['a missing provider', 'nothing', ['--no-strict'], { code: 0, moves: true }],
+    ['a syntax error', 'nothing', ['--no-strict'], { code: 0, moves: true }],
+    ['a missing provider', 'nothing', [], { code: 1, moves: true }],
+    ['an upstream error', 'a source that is not mirrored', ['--no-strict'], { code: 1, moves: true }],
+    ['a source that is not mirrored', 'an upstream error', ['--no-strict'], { code: 1, moves: false }],
+    ['a source that is not mirrored', 'a missing provider', ['--no-strict'], { code: 1, moves: false }],
+  ] as const)('only adds with %s in an example, %s in the root and %j: %j', async (example, root, flags, expected) => {
     const { name, commit } = await pinLastWeek()
     airGap.testbed.origin.fault({ provider: 'acme/denied' }, { status: 401 })
     const files = { 'main.tf': call(name), 'more.tf': FAULTS[root], 'examples/old/main.tf': FAULTS[example] }
@@ -49,10 +49,10 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
     const { code, stderr } = await runAdminCommand(airGap.online, 'warm', directory, '--pin', name, ...flags)
 
     const { items, refs, incomplete } = await show(name)
-    expect({ code, moves: refs[0].commit === commit, replaces: !items.includes(OLD) }).toEqual(expected)
+    expect({ code, moves: refs[0].commit === commit }).toEqual(expected)
+    expect(items).toContain(OLD)
     expect(incomplete).toContain('did not cover everything')
-    expect(stderr).toContain(expected.replaces ? `dropped from ${name}: ${OLD}` : 'Items were only added')
-    expect(stderr.includes('An origin failed')).toBe(code === 0 && !expected.replaces)
+    expect(stderr).toContain('Items were only added')
   })
 
   test.each(['download', 'sums', 'signature', 'archive'] as const)('only adds after a 403 for %s', async (kind) => {
@@ -61,7 +61,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
       await airGap.testbed.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
     airGap.testbed.origin.fault({ provider: `acme/${kind}`, kind }, { status: 403 })
     const files = { 'main.tf': formatProviderRequirement(`${kind}ok`), 'prod/main.tf': formatProviderRequirement(kind) }
-    await airGap.run('warm', await airGap.write(files), '--pin', kind)
+    await airGap.run('warm', await airGap.write(files), '--pin', kind, '--no-strict')
     expect((await show(kind)).items).toContain(OLD)
   })
 
@@ -71,7 +71,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
     const directory = await airGap.write({ 'main.tf': formatProviderRequirement('cached') })
     await airGap.run('warm', directory)
     airGap.testbed.origin.fault({ provider: 'acme/cached' }, { status: 500 })
-    expect(await airGap.run('warm', directory, '--pin', name)).toContain('An origin failed')
+    expect(await airGap.run('warm', directory, '--pin', name, '--no-strict')).toContain('Items were only added')
     expect((await show(name)).items).toContain(OLD)
   })
 
@@ -80,7 +80,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
     repository.git('branch', 'fix')
     const write = (example: string) => airGap.write({ 'main.tf': call(name), 'examples/old/main.tf': example })
     await airGap.pin(name, await write(call(name, 'fix')))
-    await airGap.run('warm', await write(FAULTS['a syntax error']), '--pin', name)
+    await airGap.pin(name, await write(''))
     await airGap.online.restart()
     expect((await show(name)).dropped).toEqual([`${getGitItemName(name)} refs/heads/fix`])
     await runAdminCommand(airGap.online, 'warm', 'acme/absent', '--pin', name)
@@ -90,7 +90,13 @@ describe.skipIf(findGitHttpBackend() === undefined)('a warm that does not cover 
   test('only adds if its job is pinned by ID, as older commands do', async () => {
     const { name, commit } = await pinLastWeek()
     const directory = await airGap.write({ 'main.tf': call(name), 'examples/old/main.tf': FAULTS['a syntax error'] })
-    await airGap.run('pin', 'set', name, '--job', JSON.parse(await airGap.run('warm', directory, '--json', '-q')).id)
+    await airGap.run(
+      'pin',
+      'set',
+      name,
+      '--job',
+      JSON.parse(await airGap.run('warm', directory, '--no-strict', '--json', '-q')).id,
+    )
     expect(await show(name)).toMatchObject({ items: expect.arrayContaining([OLD]), refs: [{ commit }] })
   })
 })

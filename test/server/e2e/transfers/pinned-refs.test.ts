@@ -41,7 +41,7 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     await airGap.online.restart()
     await airGap.run('refresh', getGitItemName('held'))
 
-    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'held', '--strict')).toContain(
+    expect(await airGap.run('export', airGap.testbed.newPath(), '--pins', 'held')).toContain(
       'v1 is exported as it was warmed',
     )
     await airGap.transfer('held')
@@ -141,26 +141,23 @@ describe.skipIf(!ready)('a commit that loses its branch', () => {
   })
 })
 
-test.runIf(ready && terraformAvailable())(
-  'warm --strict accepts exactly the refs that the client can install',
-  async () => {
-    const [repository, commit] = await publishBranch('forms')
-    const orphan = repository.git('commit-tree', '-m', 'orphan', 'HEAD^{tree}')
-    repository.git('update-ref', 'refs/pull/1/head', orphan)
-    const names = ['fix', 'origin/fix', 'refs/heads/main', 'refs/heads/fix', 'tags/v1.0.0', 'HEAD', commit]
-    const env = await gitClientEnv(airGap.online, airGap.testbed.directory.path)
-    for (const ref of [...names, ...names.map((name) => `${name}&depth=1`), orphan]) {
-      await using workspace = await createWorkspace({ providers: {}, caPem: airGap.online.caPem, cliConfig: '', env })
-      await writeFile(
-        join(workspace.dir, 'main.tf'),
-        formatModuleCalls({ m: { source: `${getGitItemName('forms')}.git?ref=${ref}` } }),
-      )
-      const warmed = await runAdminCommand(airGap.online, 'warm', workspace.dir, '--strict', '--pin', 'forms')
-      expect(warmed.code, `${ref}: ${warmed.stdout}`).toBe((await workspace.run(['get'])).code)
-    }
-    await airGap.run('warm', source('forms', orphan))
-  },
-)
+test.runIf(ready && terraformAvailable())('warm accepts exactly the refs that the client can install', async () => {
+  const [repository, commit] = await publishBranch('forms')
+  const orphan = repository.git('commit-tree', '-m', 'orphan', 'HEAD^{tree}')
+  repository.git('update-ref', 'refs/pull/1/head', orphan)
+  const names = ['fix', 'origin/fix', 'refs/heads/main', 'refs/heads/fix', 'tags/v1.0.0', 'HEAD', commit]
+  const env = await gitClientEnv(airGap.online, airGap.testbed.directory.path)
+  for (const ref of [...names, ...names.map((name) => `${name}&depth=1`), orphan]) {
+    await using workspace = await createWorkspace({ providers: {}, caPem: airGap.online.caPem, cliConfig: '', env })
+    await writeFile(
+      join(workspace.dir, 'main.tf'),
+      formatModuleCalls({ m: { source: `${getGitItemName('forms')}.git?ref=${ref}` } }),
+    )
+    const warmed = await runAdminCommand(airGap.online, 'warm', workspace.dir, '--pin', 'forms')
+    expect(warmed.code, `${ref}: ${warmed.stdout}`).toBe((await workspace.run(['get'])).code)
+  }
+  await airGap.run('warm', source('forms', orphan), '--no-strict')
+})
 
 describe.skipIf(!ready)('an incomplete warm', () => {
   const show = async (set: string) => JSON.parse(await airGap.run('pin', 'show', set, '--json'))
@@ -187,14 +184,14 @@ describe.skipIf(!ready)('an incomplete warm', () => {
     for (const output of [
       warmed.stderr,
       await airGap.run('pin', 'list'),
-      await airGap.run('export', file, '--pins', 'partial'),
+      await airGap.run('export', file, '--pins', 'partial', '--no-strict'),
     ])
       expect(output).toContain('incomplete')
-    expect((await runAdminCommand(airGap.online, 'export', file, '--pins', 'partial', '--strict')).code).toBe(1)
+    expect((await runAdminCommand(airGap.online, 'export', file, '--pins', 'partial')).code).toBe(1)
 
     await airGap.pin('partial', added)
     expect((await show('partial')).items).toEqual(items.slice(1))
-    await airGap.export('--pins', 'partial', '--strict')
+    await airGap.export('--pins', 'partial')
   })
 
   test('a failed dependency keeps a pinned branch at its earlier commit, but an unmirrored source does not', async () => {
