@@ -11,6 +11,7 @@ import { findFilesReferencedByModule } from './file-references.ts'
 import {
   createPublishFileMatcher,
   formatPathListMessage,
+  formatPathOption,
   listPathPrefixes,
   type ModuleFileSelection,
   type ModulePublishOptions,
@@ -29,6 +30,7 @@ import {
   type ReleaseToPublish,
   wrapFileReadError,
 } from './release.ts'
+import { checkAgainstGitTag } from './tag-check.ts'
 
 /** Every version of the mirror strips a directory that encloses all files. This file, next to it, prevents that. */
 const TOP_MARKER = '.terramirror-keep'
@@ -77,16 +79,20 @@ async function readRelease(
     ...dangling.map(({ path }) => (isTfOrTofuFile(path) ? path : `${path}/`)),
   ]
   const findings = await checkFiles(files, { selection, reasons, absent })
+  const tag = await checkAgainstGitTag(selection, options)
   const leftOut = summarize(reasons)
   const strictErrors = [
     ...selection.strictErrors,
+    ...tag.strictErrors,
     ...findings.strictErrors,
     ...reportUndecidedFiles(leftOut, findings.used, options.strict),
   ]
-  const known = [...reasons.keys(), ...selection.absent]
+  const existing = [...reasons.keys(), ...selection.absent]
+  // --exclude also confirms that a file of the tag was deleted.
+  const known = { include: existing, exclude: [...existing, ...tag.paths] }
   const unmatched = (option: keyof PublishFilePatterns): string[] =>
     options[option]
-      .filter((pattern) => !pattern.startsWith('!') && !known.some(createPublishFileMatcher([pattern])))
+      .filter((pattern) => !pattern.startsWith('!') && !known[option].some(createPublishFileMatcher([pattern])))
       .map((pattern) => `--${option} ${pattern} matches no file. Patterns are relative to the module.`)
   return {
     files,
@@ -94,6 +100,7 @@ async function readRelease(
     errors: [
       ...errors,
       ...selection.errors,
+      ...tag.errors,
       ...unmatched('include'),
       ...findings.errors,
       ...(options.strict ? strictErrors : []),
@@ -101,6 +108,7 @@ async function readRelease(
     warnings: [
       ...source.warnings,
       ...selection.warnings,
+      ...tag.warnings,
       ...unmatched('exclude'),
       ...findings.warnings,
       ...(options.strict ? [] : strictErrors),
@@ -170,9 +178,8 @@ function reportUndecidedFiles(
       unversioned,
     )
   const all = [...unversioned.filter((path) => !used.has(path)), ...having(PUBLISH_EXCLUSION_REASONS.secret)]
-  const quote = (path: string) => `'/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
-  const offer = (text: string, option: string, paths: readonly string[]) =>
-    paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => `${option} ${quote(path)}`).join(' ')}`]
+  const offer = (text: string, option: '--include' | '--exclude', paths: readonly string[]) =>
+    paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => formatPathOption(option, path)).join(' ')}`]
   return [
     ...offer(
       'To publish the files that the module may use',

@@ -6,18 +6,11 @@ import { readTextFile } from '../../base/files/text-file.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { isUntrustedCheckoutError } from '../../command-line/local-git.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
-import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
-import {
-  findGitTagsForVersionToPublish,
-  type GitCheckoutStatus,
-  hasGitTags,
-  listFilesDifferingFromGitTag,
-  readGitCheckoutStatus,
-  readUntrustedCheckoutStatus,
-} from './git-checkout.ts'
+import { type GitCheckoutStatus, readGitCheckoutStatus, readUntrustedCheckoutStatus } from './git-checkout.ts'
 import { createGitignoreMatcher, createTerraformignoreMatcher, type FilePathMatcher } from './ignore-rules.ts'
 import type { LocalModuleFileEntry, ModuleDirectoryOrArchive } from './module-source.ts'
+import type { ModuleVersionToPublish } from './module-tags.ts'
 import { wrapFileReadError } from './release.ts'
 
 /** `--include` and `--exclude`, in the syntax of `.gitignore`. */
@@ -26,10 +19,7 @@ export interface PublishFilePatterns {
   readonly exclude: readonly string[]
 }
 
-export interface ModulePublishOptions extends PublishFilePatterns {
-  /** The name in the module's address. */
-  readonly name: string
-  readonly version: string
+export interface ModulePublishOptions extends PublishFilePatterns, ModuleVersionToPublish {
   readonly strict: boolean
 }
 
@@ -43,12 +33,22 @@ export const PUBLISH_EXCLUSION_REASONS = {
   untracked: 'not tracked by git',
 } as const
 
+const DELIBERATE_REASONS = new Set<string | undefined>([
+  PUBLISH_EXCLUSION_REASONS.working,
+  PUBLISH_EXCLUSION_REASONS.excluded,
+  PUBLISH_EXCLUSION_REASONS.terraformignore,
+])
+
 /** Decides which files of a source are published. */
 export interface ModuleFileSelection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
   /** Like `reasonToLeaveOut`, but considers only git. */
   gitReasonToLeaveOut(path: string): string | undefined
+  /** True if a path is left out whatever git knows about it. */
+  isLeftOutOnPurpose(path: string): boolean
+  /** The source's directory, if git tracks files in it. */
+  readonly checkoutDirectory: string | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
   readonly entries: readonly LocalModuleFileEntry[]
   /** The tracked paths that are not checked out. */
@@ -90,9 +90,8 @@ const MAX_NAMED = 10
  */
 export async function selectFilesToPublish(
   source: ModuleDirectoryOrArchive,
-  options: ModulePublishOptions,
+  { include, exclude }: PublishFilePatterns,
 ): Promise<ModuleFileSelection> {
-  const { include, exclude } = options
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = createTerraformignoreMatcher(rules)
   const git = await queryGit(source)
@@ -117,15 +116,11 @@ export async function selectFilesToPublish(
   const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
   const unnamed = (some?: readonly string[]) =>
     published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
-  const tag = git.checkout && source.directory ? await compareWithTag(source.directory, options) : undefined
-  const committedSinceTag = published(tag?.committed).filter(isTfOrTofuFile)
-  // Git no longer tracks a file that was deleted after the tag.
-  const differing = (tag?.changed ?? []).filter((path) =>
-    present.has(path.normalize()) ? unnamed([path]).length > 0 : !isExcluded(path) && !isInTerraformignore(path),
-  )
   return {
     reasonToLeaveOut,
     gitReasonToLeaveOut: git.reasonToLeaveOut,
+    isLeftOutOnPurpose: (path) => DELIBERATE_REASONS.has(reasonToLeaveOut(path)),
+    checkoutDirectory: git.checkout && source.directory,
     entries: git.checkout ? await restoreGitAttributes(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
@@ -141,47 +136,18 @@ export async function selectFilesToPublish(
         'These files have merge conflicts (resolve them, then run git add)',
         published(git.checkout?.conflicted),
       ),
-      ...formatPathListMessage(
-        `These files differ from the git tag of ${options.version} (check out that tag, or pass another version)`,
-        committedSinceTag,
-      ),
     ],
-    strictErrors: [
-      ...(git.strictErrors ?? []),
-      ...formatPathListMessage(
-        `These files differ from the git tag ${tag?.name} (check out that tag, or confirm each by name with --include or --exclude)`,
-        differing.filter((path) => !committedSinceTag.includes(path)),
-      ),
-    ],
+    strictErrors: git.strictErrors ?? [],
     warnings: [
       ...git.warnings,
-      ...(tag?.warnings ?? []),
       ...formatPathListMessage('Git tracks these files, which may hold secrets (see --exclude)', secrets),
     ],
   }
 }
 
-/**
- * Of several tags, uses the one with the fewest changes. `committed` is empty unless the tag is certainly this
- * module's.
- */
-async function compareWithTag(directory: string, options: ModulePublishOptions) {
-  const { top, workTree } = new ConfinedLocalDirectory(directory)
-  const compare = async (name: string) => {
-    const isCertain = top === workTree && name.replace(/^v/, '') === options.version
-    return {
-      name,
-      changed: await listFilesDifferingFromGitTag(top, name),
-      committed: isCertain ? await listFilesDifferingFromGitTag(top, name, 'HEAD') : [],
-    }
-  }
-  const tags = await findGitTagsForVersionToPublish(top, options)
-    .then((names) => Array.fromAsync(names, compare))
-    .catch(() => [])
-  const [closest] = tags.sort((a, b) => a.changed.length - b.changed.length)
-  const isUntagged = closest === undefined && (await hasGitTags(top).catch(() => false))
-  const warning = `The files were not compared with a git tag, because none of this module's tags ends with ${options.version}. If the version is already tagged, check its number, or run git fetch --tags.`
-  return { ...closest, warnings: isUntagged ? [warning] : [] }
+/** Whether a file's name suggests credentials or local settings. */
+export function mayHoldSecrets(path: string): boolean {
+  return SECRET.test(path)
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
@@ -314,6 +280,11 @@ async function readTexts(
 /** `a/`, `a/b/` and `a/b/c` for `a/b/c`. */
 export function listPathPrefixes(path: string): string[] {
   return [...path.matchAll(/[^/]+\/?/g)].map((match) => path.slice(0, match.index + match[0].length))
+}
+
+/** An option that matches exactly this path, quoted for a shell. */
+export function formatPathOption(option: '--include' | '--exclude', path: string): string {
+  return `${option} '/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
 }
 
 /** One sentence, or none if there are no paths. */

@@ -11,7 +11,7 @@ async function releaseOf(files: Files, strict = false) {
   const expand = (text: string) => text.replaceAll('@', '#{path.module}').replaceAll('#', '$').replaceAll(';', '\n')
   const entries = Object.entries(files).map(([path, text]) => [path, path.includes('.tf') ? expand(text) : text])
   await using resources = new AsyncDisposableStack()
-  const options = { include: [], exclude: [], name: 'network', version: '1.0.0', strict }
+  const options = { include: [], exclude: [], name: 'network', system: 'aws', version: '1.0.0', strict }
   return await prepareModuleUpload([await tempDirectoryWithFiles(Object.fromEntries(entries))], options, resources)
 }
 
