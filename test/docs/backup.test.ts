@@ -1,10 +1,10 @@
-import { execFile } from 'node:child_process'
-import { readdir } from 'node:fs/promises'
-import { join, relative } from 'node:path'
+import { execFile, execFileSync } from 'node:child_process'
+import { chmod, mkdir, mkdtempDisposable, readdir, readFile, rename, stat, symlink } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
-import { promisify } from 'node:util'
-import { expect, test } from 'vitest'
+import { describe, expect, onTestFinished, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles } from '../fixtures/module-client.ts'
@@ -18,11 +18,70 @@ import {
   waitForFinishedJob,
 } from '../server/fleet/fleet-client.ts'
 import { NET_MODULE, publishNetModule, WIDGET_PROVIDER } from '../server/fleet/fleet-fixture.ts'
+import { writeFileTree } from '../server/in-house/in-house-fixture.ts'
+import { RECORDED_RELEASES_DIRECTORY } from '../server/upgrade/recording.ts'
 import { readDocsCodeBlocks } from './guide.ts'
 
 const [BACK_UP = '', RESTORE = ''] = readDocsCodeBlocks('backup.md', 'sh')
 
 const openFleet = useFleetS3Server('memory')
+
+/** Root can read every file, so it runs the commands as another user. */
+const USER = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : undefined
+const SMALL_MIRROR = {
+  'data/format': '1\n',
+  'data/records/a.json': '{}',
+  'data/git/example.test/a.git/HEAD': 'ref: refs/heads/main\n',
+  'data/blobs/sha256/aa/1': 'a'.repeat(500_000),
+  'data/blobs/sha256/aa/2': 'b'.repeat(500_000),
+  'data/state/records/pins/base.json': '{}',
+  'data/state/journals/audit.ndjson': '{}\n',
+  'data/state/unpublished/a.json': '{}',
+}
+
+/** Runs a block as a user would paste it, so without `set -e`. */
+function run(block: string, cwd: string, variables = {}, user?: typeof USER) {
+  const env = { ...BASE_ENV, DATA_DIR: 'data', BACKUP: 'backups/mirror.tar', ...variables }
+  return new Promise<{ succeeded: boolean; stderr: string }>((resolve) => {
+    execFile('sh', ['-c', block], { cwd, env, ...user }, (error, _, stderr) => resolve({ succeeded: !error, stderr }))
+  })
+}
+
+/** A directory with a previous backup. */
+async function createHost(files: Record<string, string> = {}): Promise<string> {
+  const directory = await mkdtempDisposable(join(tmpdir(), 'test backup '))
+  onTestFinished(async () => {
+    execFileSync('chmod', ['-R', 'u+rwX', directory.path])
+    await directory.remove()
+  })
+  return await writeFileTree(directory.path, { ...files, 'backups/mirror.tar': 'previous' })
+}
+
+function backUpAsOwner(host: string, variables: object) {
+  if (USER) execFileSync('chown', ['-R', `${USER.uid}:${USER.gid}`, host])
+  return run(BACK_UP, host, variables, USER)
+}
+
+async function expectFailureToKeepBackup(host: string, variables = {}): Promise<void> {
+  expect(await backUpAsOwner(host, variables)).toMatchObject({ succeeded: false })
+  expect(await readdir(join(host, 'backups'))).toEqual(['mirror.tar'])
+  expect(await readFile(join(host, 'backups/mirror.tar'), 'utf8')).toBe('previous')
+}
+
+/** Backs up `data`, and restores it to `restored`. Returns what the backup printed. */
+async function backUpAndRestore(host: string, variables = {}): Promise<string> {
+  const backup = await backUpAsOwner(host, variables)
+  expect(backup).toMatchObject({ succeeded: true })
+  expect(await run(RESTORE, host, { DATA_DIR: 'restored' })).toEqual({ succeeded: true, stderr: '' })
+  return backup.stderr
+}
+
+/** The admin client of the tests looks for the token in the default state directory. */
+async function linkAdminToken({ directory, dataDir }: TestMirror, stateDir: string): Promise<void> {
+  if (join(directory, stateDir) === join(dataDir, 'state')) return
+  await mkdir(join(dataDir, 'state'))
+  await symlink(join(directory, stateDir, 'admin-token'), join(dataDir, 'state/admin-token'))
+}
 
 async function addModuleAndPin(mirror: TestMirror): Promise<void> {
   await fetchModuleFiles(mirror, NET_MODULE, '1.0.0')
@@ -37,23 +96,83 @@ async function expectRestored(mirror: TestMirror, digest: string): Promise<void>
   expect(await waitForFinishedJob(mirror, id)).toMatchObject({ state: 'done', outcomes: { failed: 0 } })
 }
 
-test('the documented commands back up a running mirror without its secrets, and restore it', async () => {
-  await using fleet = await openFleet()
-  const { origin } = fleet
-  const digest = await publishWidgetProvider(origin, '1.0.0')
-  publishNetModule(origin, '1.0.0')
-  await using mirror = await startMirror({ origin })
-  expect(await downloadWidgetProvider(mirror, '1.0.0')).toBe(digest)
-  await addModuleAndPin(mirror)
-  const [BACKUP, directory] = [join(mirror.directory, 'backup.tar'), join(mirror.directory, 'restored')]
-  const restoredDir = join(directory, relative(mirror.directory, mirror.dataDir))
-  const shell = (script: string, DATA_DIR: string) =>
-    promisify(execFile)('sh', ['-ec', script], { env: { ...BASE_ENV, BACKUP, DATA_DIR } })
-  await shell(BACK_UP, mirror.dataDir).catch((error) => expect(error.code).toBe(1))
-  await shell(RESTORE, restoredDir)
-  expect((await readdir(join(restoredDir, 'state'))).sort()).toEqual(['journals', 'records'])
-  await using restored = await startMirror({ origin, directory, config: { mode: 'sealed' } })
-  await expectRestored(restored, digest)
+test.for(['data/state', 'private'])(
+  'the documented commands back up a running mirror without its secrets, and restore it, with its state in %s',
+  async (stateDir) => {
+    await using fleet = await openFleet()
+    const { origin } = fleet
+    const digest = await publishWidgetProvider(origin, '1.0.0')
+    publishNetModule(origin, '1.0.0')
+    await using mirror = await startMirror({ origin, config: { stateDir } })
+    await linkAdminToken(mirror, stateDir)
+    const directory = await createHost()
+    const BACKUP = join(directory, 'backups/mirror.tar')
+    const variables = stateDir === 'private' ? { BACKUP, STATE_DIR: stateDir } : { BACKUP }
+    expect(await run(BACK_UP, mirror.directory, variables), 'a new mirror').toMatchObject({ succeeded: true })
+    expect(await downloadWidgetProvider(mirror, '1.0.0')).toBe(digest)
+    await addModuleAndPin(mirror)
+    expect(await run(BACK_UP, mirror.directory, variables)).toMatchObject({ succeeded: true })
+    expect((await stat(BACKUP)).mode & 0o077).toBe(0)
+    expect(await run(RESTORE, directory, variables)).toEqual({ succeeded: true, stderr: '' })
+    expect((await readdir(join(directory, stateDir))).sort()).toEqual(['journals', 'records'])
+    await using restored = await startMirror({ origin, directory, config: { mode: 'sealed', stateDir } })
+    await linkAdminToken(restored, stateDir)
+    await expectRestored(restored, digest)
+  },
+)
+
+describe('the documented backup', () => {
+  test('restores every record, repository, archive and pin that 1.6.1 wrote', async () => {
+    const host = await createHost()
+    execFileSync('tar', ['-xzf', join(RECORDED_RELEASES_DIRECTORY, 'e9f2cbdb.tar.gz'), './data'], { cwd: host })
+    await backUpAndRestore(host)
+    for (const path of ['format', 'records', 'git', 'blobs', 'state/records', 'state/journals']) {
+      execFileSync('diff', ['-r', join('data', path), join('restored', path)], { cwd: host })
+    }
+  })
+
+  test('has the files behind a symbolic link, and the reserved version numbers', async () => {
+    const host = await createHost(SMALL_MIRROR)
+    await rename(join(host, 'data/blobs'), join(host, 'elsewhere'))
+    await symlink('../elsewhere', join(host, 'data/blobs'))
+    await backUpAndRestore(host)
+    await rename(join(host, 'elsewhere'), join(host, 'lost'))
+    for (const path of Object.keys(SMALL_MIRROR)) await stat(join(host, path.replace('data', 'restored')))
+  })
+
+  test('succeeds while archives are added and evicted', async () => {
+    const host = await createHost(SMALL_MIRROR)
+    // This runs when tar has written 200 KB, so during the first archive.
+    const TAR_OPTIONS = "--checkpoint=20 --checkpoint-action='exec=cd data/blobs/sha256/aa; rm -f 1 2; touch 3'"
+    expect(await backUpAndRestore(host, { TAR_OPTIONS, LC_ALL: 'C' })).toContain('File removed before we read it')
+  })
+
+  test.for(['data', ...Object.keys(SMALL_MIRROR), 'data/state', 'data/state/records/pins', 'data/git', 'data/blobs'])(
+    'fails and keeps the previous backup if %s is unreadable',
+    async (path) => {
+      const host = await createHost(SMALL_MIRROR)
+      await chmod(join(host, path), 0)
+      await expectFailureToKeepBackup(host)
+    },
+  )
+
+  test.for<[string, Record<string, string>]>([
+    ['DATA_DIR is not set', { DATA_DIR: '' }],
+    ['DATA_DIR does not exist', { DATA_DIR: 'typo' }],
+    ['DATA_DIR is another directory', { DATA_DIR: 'data/state', STATE_DIR: 'data/state' }],
+    ['STATE_DIR is another directory', { STATE_DIR: 'data' }],
+    ['BACKUP is a directory', { BACKUP: 'backups' }],
+    ['tar is killed', { TAR_OPTIONS: "--checkpoint=20 --checkpoint-action='exec=kill $PPID'" }],
+  ])('fails and keeps the previous backup if %s', async ([, variables]) => {
+    await expectFailureToKeepBackup(await createHost(SMALL_MIRROR), variables)
+  })
+
+  test("fails with a tar that rejects GNU's options and exits with 1, as BusyBox does", async () => {
+    const host = await createHost(SMALL_MIRROR)
+    await mkdir(join(host, 'bin'))
+    await symlink('/bin/false', join(host, 'bin/tar'))
+    await expectFailureToKeepBackup(host, { PATH: `${join(host, 'bin')}:${BASE_ENV.PATH}` })
+  })
 })
 
 test('a fleet is restored from a copy of its bucket under another prefix', async () => {
