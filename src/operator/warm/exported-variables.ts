@@ -4,7 +4,7 @@ import { trackRunnerVariables, useRunnerVariable } from '../../terraform/hcl/run
 import { UsedMemberTracker } from '../../terraform/hcl/used-members.ts'
 import { HclNotConstantError, type HclValue, tryEvaluateHcl } from '../../terraform/hcl/value.ts'
 import type { VariableTypeConstraint } from '../../terraform/hcl/variable-types.ts'
-import { TF_VAR_PREFIX, WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
+import { createWithheldTfVarError, TF_VAR_PREFIX, WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
 import { splitSourceCredentials } from './source-credentials.ts'
 
 /** The API's limit. */
@@ -26,6 +26,7 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
   readonly #sources = new Map<string, Set<string>>()
   /** The variables of sources that cannot be evaluated. They may be part of the credentials. */
   readonly #inUnknownSources = new Set<string>()
+  #isWithholding = false
 
   constructor(given: Readonly<Record<string, string>>, processEnvironment: NodeJS.ProcessEnv) {
     const exported = Object.entries(processEnvironment).flatMap(([name, value = '']) =>
@@ -42,6 +43,7 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
   }
 
   override get(name: string): string | undefined {
+    if (this.#isWithholding && this.#exported.has(name)) throw createWithheldTfVarError(name)
     useRunnerVariable(name)
     this.#usedAsText.add(name)
     return super.get(name)
@@ -64,6 +66,15 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
     for (const name of variables) names.add(name)
     if (isUnknown) throw source
     return source
+  }
+
+  withholdDuring<T>(compute: () => T): T {
+    this.#isWithholding = true
+    try {
+      return compute()
+    } finally {
+      this.#isWithholding = false
+    }
   }
 
   /**

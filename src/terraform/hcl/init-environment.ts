@@ -11,6 +11,8 @@ export interface InitEnvironment extends ReadonlyMap<string, string> {
   readTyped?(name: string, type: VariableTypeConstraint): HclValue | undefined
   /** Calls `evaluate`, and learns which variables end up in the source. */
   trackSource?(evaluate: () => string): string
+  /** Calls `compute` with every exported variable withheld. For work that can do without them. */
+  withholdDuring?<T>(compute: () => T): T
 }
 
 /**

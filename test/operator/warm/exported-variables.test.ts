@@ -153,6 +153,16 @@ describe('a value in the credentials of a source is never sent, and that source 
   })
 })
 
+test.each(['local.args', 'concat(local.args, ["-input=false"])'])(
+  'a value in arguments = %s is not sent just to look for -upgrade',
+  async (args) => {
+    const locals = 'locals {\n  args = ["-backend-config=password=#{get_env("TF_VAR_password")}"]\n}\n'
+    const block = `terraform {\n extra_arguments "a" {\n commands = ["init"]\n arguments = ${args}\n }\n}\n`
+    const files = { 'main.tf': callNet('"2.0.0"'), 'terragrunt.hcl': locals + block }
+    expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
+  },
+)
+
 test('a needed value that is too long for the API is withheld', async () => {
   const files = { 'main.tf': RELEASE + callNet('trimspace(var.release)') }
   expect((await warm(files, { TF_VAR_release: '2.0.0'.padEnd(5_000) })).gaps).toEqual([NOT_SENT])

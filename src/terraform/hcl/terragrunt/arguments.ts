@@ -43,6 +43,11 @@ export class TerragruntInitArguments {
 
   /** True if `init` may get `-upgrade`, and so ignore the lock file. */
   get upgrades(): boolean {
+    // Other arguments often hold secrets. If the list is unknown, both the locked and the newest versions are fetched.
+    return this.#unit.tree.files.environment?.withholdDuring?.(() => this.#hasUpgradeFlag()) ?? this.#hasUpgradeFlag()
+  }
+
+  #hasUpgradeFlag(): boolean {
     return this.#blocks.some(({ layer, block }) => {
       const written = block.body.attributes.get('arguments')?.value ?? null
       const isComputed = !isExpressionKind(written, 'list')
