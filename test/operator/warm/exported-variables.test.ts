@@ -100,6 +100,7 @@ describe('a value in the credentials of a source is never sent, and that source 
   test.each<[string, Texts, Texts?]>([
     ['a user', inModule(`"git::https://#{var.password}@${REPOSITORY}"`)],
     ['a password', inModule(`"git::https://ci:#{var.password}@${REPOSITORY}?ref=v1"`)],
+    ['a value that is also the ref', inModule(`"git::https://#{var.password}@${REPOSITORY}?ref=#{var.password}"`)],
     ['a changed value', inModule(`format("git::https://ci:%s@${REPOSITORY}", upper(var.password))`)],
     ['a key in the query', inModule(`"git::ssh://git@${REPOSITORY}?ref=v1&sshkey=#{var.password}"`)],
     ['a whole source', inModule('var.url'), { TF_VAR_url: `git::https://${SECRET}@${REPOSITORY}` }],

@@ -110,3 +110,11 @@ test.each([
   const configuration = { 'infra/prod/terragrunt.hcl': unit(source), [path]: '' }
   expect(await warm({ configuration })).toMatchObject({ gaps: [], warnings: [] })
 })
+
+test("the source of a unit's template counts only where the stack generates the unit", async () => {
+  const configuration = {
+    'infra/live/terragrunt.stack.hcl': stack('"a"'),
+    'infra/units/a/terragrunt.hcl': unit('../../..'),
+  }
+  expect(await warm({ configuration })).toMatchObject({ roots: ['infra/live'], gaps: [] })
+})
