@@ -63,4 +63,30 @@ export const BREAKING_CHANGES: readonly BreakingChange[] = [
     difference: /> mise\.toml; terramirror install --dir bin: exit code 0 → 1$/,
     reason: 'A file of mise is read as mise reads it, so both choose the same version.',
   },
+  {
+    script: 'install',
+    difference: /^echo min-required > \.terraform-version; admin warm .*: exit code 1 → 0$/,
+    reason: 'A version file that names no release does not fail a warm whose configuration is covered.',
+  },
+  {
+    script: 'warm-selections',
+    difference: /^admin warm \.\/live: exit code 0 → 1$/,
+    reason: 'A warm succeeds only if nothing is missing.',
+  },
+  {
+    script: 'air-gap-incomplete',
+    difference:
+      /^admin (?:import providers|export \S+ --pins infra): exit code 0 → 1$|^api 'export.*: exit code 0 → 22$/,
+    reason: 'A transfer succeeds only if nothing is missing.',
+  },
+  {
+    script: 'air-gap-incomplete',
+    difference: /--pin infra # fails: exit code 2 → 1$/,
+    reason: 'A script can tell an item that could not be fetched from a usage error.',
+  },
+  {
+    script: 'publish-module',
+    difference: /--dry-run: exit code 0 → 2$/,
+    reason: 'A stray edit does not become part of a version for good.',
+  },
 ]
