@@ -67,6 +67,8 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
   const MAY_BE_MISSING = /aws|terraform-aws-modules|DELETE .*random/
 
   test.each(commands)('the documented admin API request works: %s', async (command) => {
+    // The purges before it leave nothing to export.
+    if (command.includes('/export?')) await mirror.archive('hashicorp/random', '3.1.0', 'linux_amd64')
     const { status, body } = await run(command)
     if (status === 404 && MAY_BE_MISSING.test(command)) expect(body).toMatch(/ITEM_NOT_FOUND/)
     else expect([200, 201, 202, 204], body).toContain(status)

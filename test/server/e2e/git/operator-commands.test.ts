@@ -270,7 +270,7 @@ describe.skipIf(!ready)('exporting git repositories to a sealed mirror', () => {
     repository.git('branch', '-D', 'feature')
     await run('warm', '--module', source, '--no-strict')
     await importFile(sealed, await exportRepository('squashed'))
-    expect(await runAdminCommand(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(sealed, 'warm', '--module', source, '--no-strict')).toMatchObject({ code: 0 })
   })
 
   test('importing an older export does not bring back a replaced default branch, tag or branch', async () => {

@@ -51,8 +51,8 @@ describe('a newer provider version that lacks a platform', () => {
     expect(first).toMatchObject({ code: 0, stdout: expect.stringContaining('acme/alpha 1.1.0 lacks darwin_arm64') })
     expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(1)
     const list = await airGap.write({ wanted: (await listWanted('alpha')).join('\n') })
-    await airGap.pin('wanted', '--from-file', `${list}/wanted`)
-    expect((await airGap.transfer('wanted')).code).toBe(0)
+    await airGap.pin('wanted', '--from-file', `${list}/wanted`, ...BOTH)
+    expect((await runAdminCommand(airGap.sealed, 'import', await airGap.export('--pins', 'wanted'))).code).toBe(0)
     expect((await runAdminCommand(airGap.sealed, 'import', file)).code).toBe(0)
   })
 
