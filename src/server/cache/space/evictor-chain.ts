@@ -8,17 +8,27 @@ export interface EvictionResult {
   readonly mayFreeMore: boolean
   /** Set while it is not known yet which archives were used least recently. */
   readonly isLoading?: boolean
+  /** Set if nothing was evicted because space was freed meanwhile. The caller measures again. */
+  readonly isOutdated?: boolean
   /** Why loading cannot finish. */
   readonly failure?: Error
   /** The bytes of pinned items and of known only copies. */
   readonly kept: number
 }
 
+export interface EvictionRequest {
+  /** True if a download is waiting. */
+  readonly urgent: boolean
+  readonly bytes: number
+  /** True once space was freed after `bytes` was measured. A trim and a download can react to the same shortage. */
+  readonly isOutdated?: () => boolean
+}
+
 /**
- * Evicts at least one item, and more as needed to free `bytes`. `urgent` means that a download is waiting.
+ * Evicts at least one item, and more as needed to free `bytes`.
  * @throws MirrorError `STORAGE_FAILED`
  */
-export type EvictFunction = (options: { urgent: boolean; bytes: number }) => Promise<EvictionResult>
+export type EvictFunction = (request: EvictionRequest) => Promise<EvictionResult>
 
 /** Ways to free space apart from archives. Each evicts one thing, and returns its bytes, or 0. */
 export interface NonArchiveEvictors {
@@ -55,6 +65,7 @@ export class EvictorChain {
   pinnedCopies: PinnedCopyEvictor | undefined
   readonly #mayEvictItems: () => boolean
   #isTrimming = false
+  #timesFreed = 0
 
   /** `evictFirstBlobs` can be rebuilt, so they are evicted even while `mayEvictItems` returns false. */
   constructor(mayEvictItems = () => true) {
@@ -65,17 +76,25 @@ export class EvictorChain {
     return this.#isTrimming
   }
 
+  /** Call this whenever the stored archives shrink. */
+  spaceWasFreed(): void {
+    this.#timesFreed += 1
+  }
+
   /** Uses the first evictor that has something to evict. */
-  readonly evict: EvictFunction = async (options) => {
+  readonly evict: EvictFunction = async ({ urgent, bytes }) => {
+    const timesFreed = this.#timesFreed
+    const request = { urgent, bytes, isOutdated: () => this.#timesFreed > timesFreed }
     const { others, evictFirstBlobs } = this
     const freed = evictFirstBlobs && (await evictFirstBlobs.evict())
     if (freed) return { freed, mayFreeMore: true, kept: 0 }
     if (!this.#mayEvictItems()) return { freed: 0, mayFreeMore: false, kept: 0 }
-    if (others === undefined) return await this.archives(options)
+    if (others === undefined) return await this.archives(request)
     const first = await others.first()
     if (first > 0) return { freed: first, mayFreeMore: true, kept: 0 }
-    const eviction = await this.archives(options)
-    return eviction.freed > 0 || eviction.isLoading ? eviction : { ...eviction, freed: await others.last() }
+    const eviction = await this.archives(request)
+    const mayHaveArchives = eviction.freed > 0 || eviction.isLoading || eviction.isOutdated
+    return mayHaveArchives ? eviction : { ...eviction, freed: await others.last() }
   }
 
   /** See `PinnedCopyEvictor.evict`. */
@@ -91,13 +110,14 @@ export class EvictorChain {
     try {
       // These blobs are never the reason to evict anything else.
       while (this.evictFirstBlobs && (await this.evictFirstBlobs.evict()) > 0) if ((await excess('high')) <= 0) return
-      for (let freed = 1; freed > 0 && mayContinue(); ) {
+      while (mayContinue()) {
         const bytes = await excess('low')
         if (bytes <= 0) return
         const eviction = await this.evict({ urgent: false, bytes })
-        freed = eviction.freed
-        const mayFreeOthers = freed > 0 || eviction.mayFreeMore || eviction.isLoading || this.others?.isBusy?.()
+        if (eviction.freed > 0 || eviction.isOutdated) continue
+        const mayFreeOthers = eviction.mayFreeMore || eviction.isLoading || this.others?.isBusy?.()
         if (!mayFreeOthers && mayContinue()) await this.evictPinnedCopies(overMaxSize, { mayWait: true })
+        return
       }
     } finally {
       this.#isTrimming = false

@@ -15,7 +15,7 @@ import {
   type OnlyCopyLookup,
   takeEvictionBatch,
 } from './eviction-order.ts'
-import type { EvictionResult } from './evictor-chain.ts'
+import type { EvictionRequest, EvictionResult } from './evictor-chain.ts'
 import type { OrphanBlobSweeper } from './orphan-sweep.ts'
 import type { PinnedCopySource } from './pinned-copy-evictor.ts'
 
@@ -73,13 +73,14 @@ export class CacheEvictor {
   /**
    * Evicts at least one archive, and some more if they are smaller than `bytes`; or all orphans. Failures are logged.
    */
-  async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<EvictionResult> {
+  async evict({ urgent, bytes = 1, isOutdated }: Partial<EvictionRequest>): Promise<EvictionResult> {
     const swept = urgent ? 0 : await this.#sweep()
     const { isComplete, failure } = this.#parts.inventory
     if (!isComplete && failure) return { freed: 0, mayFreeMore: false, kept: 0, isLoading: true, failure }
     // Until all usage times are loaded, this could evict the most recently used item.
     if (!this.#isReady) return { freed: swept, mayFreeMore: true, kept: 0, isLoading: true }
-    const freed = swept > 0 ? swept : await this.#mutex.run(() => this.#evictNext(bytes))
+    const freed = swept > 0 ? swept : await this.#mutex.run(async () => (isOutdated?.() ? 0 : this.#evictNext(bytes)))
+    if (freed === 0 && isOutdated?.()) return { freed, mayFreeMore: true, kept: 0, isOutdated: true }
     if (urgent && freed === 0) await this.#dropSlowClients({ despitePins: false })
     return { freed, mayFreeMore: this.#lastScan.isBusy, kept: this.#lastScan.kept }
   }

@@ -3,6 +3,7 @@ import { ItemRemover } from '../../../../src/server/cache/inventory/item-remover
 import type { CacheEvictionObserver } from '../../../../src/server/cache/observer.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { CacheEvictor } from '../../../../src/server/cache/space/evictor.ts'
+import { EvictorChain } from '../../../../src/server/cache/space/evictor-chain.ts'
 import { OrphanBlobSweeper } from '../../../../src/server/cache/space/orphan-sweep.ts'
 import type { BlobHoldTracker } from '../../../../src/server/store/blob-holds.ts'
 import { EvictionSafeBlobStore } from '../../../../src/server/store/eviction-safe-blob-store.ts'
@@ -323,6 +324,26 @@ it('an archive stays if any item that shares it is an only copy', async () => {
   setOnlyCopies((name) => name === withHost(B))
   for (const text of [A, B]) await addItem(text, { content: 'same' })
   expect(await evictUrgently()).toMatchObject({ freed: 0, kept: 4 })
+})
+
+describe('a download and a trim that react to the same shortage', () => {
+  it.each([
+    ['the download', [true, false]],
+    ['the trim', [false, true]],
+  ])('evict only once if %s is first', async (_, urgencies) => {
+    await start()
+    for (const [usedAt, text] of [A, B].entries()) await addItem(text, { usedAt })
+    const chain = new EvictorChain()
+    const last = vi.fn(async () => 1)
+    chain.archives = (request) => evictor.evict(request)
+    chain.others = { first: async () => 0, last }
+    const remove = removal.remove.bind(removal)
+    removal.remove = (item, reason) => remove(item, reason).finally(() => chain.spaceWasFreed())
+    const results = await Promise.all(urgencies.map((urgent) => chain.evict({ urgent, bytes: 1 })))
+    expect(results).toContainEqual(expect.objectContaining({ freed: 0, isOutdated: true }))
+    expect(await listCached()).toEqual([B])
+    expect(last).not.toHaveBeenCalled()
+  })
 })
 
 it('an archive that is no longer pinned goes before those that were used later', async () => {

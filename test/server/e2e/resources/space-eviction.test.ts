@@ -3,6 +3,7 @@ import { mkdir, mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { DiskUsageMonitor, measureBlobDiskUsage } from '../../../fixtures/disk-usage.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -11,6 +12,7 @@ import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts
 import { createZipArchive } from '../../../fixtures/origin/provider-archive.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 import { fileReply } from '../../../fixtures/origin/reply.ts'
+import { NET_MODULE, publishNetModule } from '../../fleet/fleet-fixture.ts'
 
 const PLATFORM = 'linux_amd64'
 const ARCHIVE_BYTES = 1_000_000
@@ -139,4 +141,19 @@ test('modules whose location was just served can still be evicted to make room f
     const { status, body } = await requestModuleDownload(mirror, module, '1.0.0')
     expect([status, body.toString()]).toEqual([204, ''])
   }
+})
+
+test('concurrent downloads evict no more than they need, so a warm that fits keeps its first item', async () => {
+  origin.reset()
+  await using mirror = await startMirror({ origin, config: { archives: { maxSize: '3900kB' } } })
+  const withHost = (name: string) => `${origin.hosts[0]}/${name}`
+  publishNetModule(origin, '1.0.0')
+  const warm = async (providers: string[], more = {}) => {
+    const body = { providers: providers.map(withHost), platforms: [PLATFORM], ...more }
+    const { status, text } = await requestAdmin(mirror, '/warm?wait=true', { method: 'POST', body })
+    expect(status, text).toBe(201)
+  }
+  await warm(PROVIDERS.slice(0, 1), { pin: 'nightly' })
+  for (const provider of PROVIDERS.slice(1, 4)) await warm([provider])
+  await warm(PROVIDERS.slice(4, 6), { modules: [withHost(NET_MODULE)], pin: 'nightly' })
 })
