@@ -363,7 +363,7 @@ const EVERYDAY_EVENTS: readonly [name: string, arrange: () => Promise<Situation>
     async () => {
       const mirror = await start()
       const checkout = { notCovered: [{ file: 'link.tf', reason: 'not read', remedy: 'Fix it.' }] }
-      expect(await warm(mirror, [await publish()], { pin: 'nightly', checkout })).toBe(true)
+      expect(await warm(mirror, [await publish()], { pin: 'nightly', checkout, strict: false })).toBe(true)
       expect(await expectAdminSuccess(mirror, 'GET /pins/nightly')).toHaveProperty('incomplete')
       return { mirror }
     },

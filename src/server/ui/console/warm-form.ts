@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { WarmRequest } from '../../../admin-api/warm.ts'
-import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
+import { addRequestPlatforms, parseWarmList } from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { isFlattenedLockFile } from '../../operations/pin/lock-file-check.ts'
@@ -97,20 +97,23 @@ function readRequest(form: URLSearchParams): WarmRequest {
   if (text.length > MAX_TEXT_LENGTH)
     throw createInvalidRequestError(['the text is larger than 1 MB; use "terramirror warm"'])
   const client = form.get(CLIENT_RADIO_GROUP.name) ?? 'auto'
+  const platforms = form.getAll('platform')
   const parsed = WarmRequest.safeParse({
-    ...readText(text),
+    ...readText(text, platforms),
     ...(client !== 'auto' && { clients: client.split(',') }),
-    platforms: form.getAll('platform'),
+    platforms,
   })
   if (!parsed.success) throw zodIssuesToRequestError('body', parsed.error.issues)
   return parsed.data
 }
 
-function readText(text: string): object {
+function readText(text: string, platforms: readonly string[]): object {
   // As a list, it would be empty. As a lock file, it is rejected with the reason.
   if (isFlattenedLockFile(text)) return { lockFiles: [text] }
   // Only lock files name a provider by its full address in the header of a block.
   if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: splitLockFiles(text) }
   // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
-  return /(?:^|\n)[^#\n]*\{/.test(text) ? { configuration: { 'main.tf': text } } : parseWarmList(text, 'line')
+  if (/(?:^|\n)[^#\n]*\{/.test(text)) return { configuration: { 'main.tf': text } }
+  const list = parseWarmList(text, 'line')
+  return { ...list, providers: list.providers.map((each) => addRequestPlatforms(each, platforms)) }
 }
