@@ -373,7 +373,8 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const transfer = async () => {
       const file = `${testbed.newPath()}.tar`
       expect(await runAdminCommand(online, 'export', file)).toMatchObject({ code: 0 })
-      expect(await runAdminCommand(parent, 'import', file)).toMatchObject({ code: 0 })
+      // Only 1.0.0 gets linux_arm64, which is a gap.
+      expect(await runAdminCommand(parent, 'import', file, '--no-strict')).toMatchObject({ code: 0 })
     }
     await transfer()
     const archive = (version: string, platform: string) =>
