@@ -64,3 +64,12 @@ test.each(INCOMPLETE_BODIES)('an export to a directory that %s fails, and damage
   expect(await readdir(`${directory.path}/${PROVIDER}`)).toEqual(['index.json', ARCHIVE])
   expect(await readFile(`${directory.path}/${PROVIDER}/${ARCHIVE}`)).toEqual(ZEROS)
 })
+
+test('an export fails for the gaps that a mirror only reports in a header, unless it has --no-strict', async () => {
+  await using directory = await createTempDirectory()
+  api.route('GET export', () => ({ body: TAR, headers: { 'terramirror-items': '1', 'terramirror-gaps': '2' } }))
+  const command = ['export', `${directory.path}/mirror.tar`, '--quiet', ...api.options]
+  expect(await runCommand(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('has 2 gaps') })
+  expect(await readdir(directory.path)).toEqual([])
+  expect(await runCommand([...command, '--no-strict'])).toMatchObject({ code: 0 })
+})

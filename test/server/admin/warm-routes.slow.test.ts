@@ -414,6 +414,8 @@ describe('addresses in the API', () => {
     ['prefix=acme/both', 'is cached from 2 origins'],
     ['since=2999-01-01T00:00:00Z', 'no item matches all filters'],
   ])('an export with %s says why it is empty', async (query, reason) => {
-    expect(await exported(query)).toEqual([200, 0, expect.stringContaining(reason)])
+    const { status, json } = await requestAdmin(mirror, `/export?${query}`)
+    expect([status, json.problems]).toEqual([422, [expect.stringContaining(reason)]])
+    expect(await exported(`${query}&strict=false`)).toEqual([200, 0, expect.stringContaining(reason)])
   })
 })
