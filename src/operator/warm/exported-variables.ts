@@ -39,7 +39,12 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
 
   /** True if the value of any exported variable was read. */
   get isUsed(): boolean {
-    return [...this.#exported.keys()].some((name) => this.#usedAsText.has(name) || this.#usedAsCollection.has(name))
+    return [...this.#exported.keys()].some((name) => this.wasRead(name))
+  }
+
+  /** Also true for a variable that is not set. */
+  wasRead(name: string): boolean {
+    return this.#usedAsText.has(name) || this.#usedAsCollection.has(name)
   }
 
   override get(name: string): string | undefined {

@@ -46,14 +46,19 @@ export async function scanRootCandidate(
   directory: SourceDirectory,
   signal?: AbortSignal,
 ): Promise<ScannedRootCandidate['requirements']> {
+  // The module calls would keep the scopes of every candidate in memory.
+  const { called, roots, lockTargets } = await scanForBothClients(directory, signal)
+  return { called, roots, lockTargets }
+}
+
+/** @throws the signal's abort reason */
+export async function scanForBothClients(directory: SourceDirectory, signal?: AbortSignal): Promise<InitRequirements> {
   const requirements = new InitRequirements()
   for (const client of ['terraform', 'tofu'] as const) {
     const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
     await scanRootRequirements(directory, { ...scan, requirements })
   }
-  // The module calls would keep the scopes of every candidate in memory.
-  const { called, roots, lockTargets } = requirements
-  return { called, roots, lockTargets }
+  return requirements
 }
 
 /** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */

@@ -125,7 +125,9 @@ export function parseWarmList(text: string, file: string): WarmRequestItems {
  * Adds the platforms of a whole request to the one that an item names, because in the API an item's platforms replace
  * those of the request. The default platform is not added.
  */
-export function addRequestPlatforms<Item extends WarmRequestItem>(item: Item, platforms: readonly string[]): Item {
+export function addRequestPlatforms<
+  Item extends { readonly source: string; readonly platforms?: readonly string[] | undefined },
+>(item: Item, platforms: readonly string[]): Item {
   if (item.platforms === undefined) return item
   return { ...item, platforms: [...new Set([...item.platforms, ...platforms])] }
 }

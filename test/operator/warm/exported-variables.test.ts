@@ -63,6 +63,45 @@ describe('warm chooses the version that init chooses', () => {
   })
 })
 
+describe('an exported variable that warm does not send', () => {
+  const unit = (text: string) => ({ 'main.tf': MAIN, 'terragrunt.hcl': text })
+  const FROM_ENV = unit('inputs = { release = get_env("STAGE_TAG", "1.0.0") }')
+  const FROM_FLAG = unit('feature "tag" {\n  default = "1.0.0"\n}\ninputs = { release = feature.tag.value }')
+  const FROM_FILE = {
+    ...unit('inputs = { release = file("#{get_env("STAGE", "dev")}.txt") }'),
+    'dev.txt': '1.0.0',
+    'prod.txt': SECRET,
+  }
+
+  test.each<[string, Texts, Texts]>([
+    ['TF_CLI_ARGS', { 'main.tf': MAIN }, { TF_CLI_ARGS: '-var release=2.0.0' }],
+    ['TF_CLI_ARGS_init', { 'main.tf': MAIN }, { TF_CLI_ARGS_init: '-var=release=2.0.0' }],
+    ['STAGE_TAG', FROM_ENV, { STAGE_TAG: '2.0.0' }],
+    ['TG_FEATURE', FROM_FLAG, { TG_FEATURE: 'tag=2.0.0' }],
+  ])('is reported if it changes a version, until it is passed: %s', async (name, files, exported) => {
+    expect((await warm(files, exported)).gaps).toEqual([expect.stringContaining(`the exported ${name},`)])
+    expect(await warm(files, exported, exported)).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+
+  test('is reported if it may change a version, and no file that it selects is sent', async () => {
+    expect((await warm(FROM_FILE, { STAGE: 'prod' })).gaps).toHaveLength(1)
+    vi.unstubAllEnvs()
+    expect((await warm({ 'main.tf': MAIN }, { TF_CLI_ARGS: '-var-file=/run/prod.tfvars' })).gaps).toHaveLength(1)
+  })
+
+  test.each<[string, Texts, Texts]>([
+    ['has the default value', FROM_ENV, { STAGE_TAG: '1.0.0' }],
+    ['sets another variable', { 'main.tf': MAIN }, { TF_CLI_ARGS: `-no-color -var password=${SECRET}` }],
+    [
+      "names the client's registry",
+      { 'terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/net/aws?version=1.0.0"\n}\n' },
+      { TG_TF_DEFAULT_REGISTRY_HOST: 'mirror.example.test' },
+    ],
+  ])('fails nothing if it %s', async (_, files, exported) => {
+    expect(await warm(files, exported)).toEqual({ versions: ['1.0.0'], gaps: [] })
+  })
+})
+
 test('a called module that would use exported variables as a root does not decide what is sent', async () => {
   const files = {
     'main.tf': `${MAIN}module "m" {\n source = "./m"\n release = "./"\n name = "n"\n password = "1.0.0"\n}\n`,

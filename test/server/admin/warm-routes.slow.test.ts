@@ -140,6 +140,15 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
   })
 
   test.each([
+    ['acme/alpha 1.0.0 darwin_arm64', '', 1],
+    ['acme/alpha 1.0.0 darwin_arm64', '&platform=linux_amd64', 2],
+    [{ source: 'acme/alpha', platforms: ['darwin_arm64'] }, '&platform=linux_amd64', 1],
+  ])("the request's platforms add only to the platform in a line: %j%s", async (provider, query, count) => {
+    const { cached } = await warm(`wait=true${query}`, JSON.stringify({ providers: [provider] }), { as: '-d' })
+    expect(cached).toHaveLength(count)
+  })
+
+  test.each([
     ['every provider exists', lockOf('alpha'), 'wait=true', [], 0],
     ['a provider is missing', lockOf('alpha', 'none'), 'wait=true', [], 1],
     ['a dry run finds a missing provider', lockOf('none'), 'wait=true&dryRun=true', ['--dry-run'], 1],

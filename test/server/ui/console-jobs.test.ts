@@ -68,6 +68,11 @@ test('a warm from the console fails if anything is not covered', async () => {
   expect((await operator.open(location)).text).toContain('Failed 1 not covered')
 })
 
+test("the warm form's platforms add to the platform in a line", async () => {
+  const fields = { text: 'acme/widget 1.0.0 linux_amd64', platform: 'darwin_arm64' }
+  expect((await operator.post('warm-preview', fields)).text).toMatch(/darwin_arm64 cannot be fetched/)
+})
+
 test('the warm form rejects an unknown client', async () => {
   const { status, text } = await operator.post('warm', { text: 'acme/widget', client: 'pulumi' })
   expect([status, extractMainText(text)]).toEqual([400, expect.stringContaining('clients')])

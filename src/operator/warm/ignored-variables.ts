@@ -1,0 +1,53 @@
+import type { UncoveredDependency } from '../../admin-api/jobs.ts'
+import type { InitEnvironment } from '../../terraform/hcl/init-environment.ts'
+import type { InitRequirements } from '../../terraform/hcl/requirement-scan.ts'
+import { scanForBothClients } from '../../terraform/hcl/root-search.ts'
+import { type SourceFileSystem, SourceTree } from '../../terraform/hcl/source-tree.ts'
+import { TF_CLI_ARGS_VARIABLES } from '../../terraform/hcl/variable-arguments.ts'
+import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { ExportedVariableTracker } from './exported-variables.ts'
+
+/** These choose the client and its registry, as `--for` does, and often name the mirror itself. */
+const CLIENT_SETTING = /^(?:TG_TF_PATH|TERRAGRUNT_TFPATH|TG_TF_DEFAULT_REGISTRY_HOST)$/
+
+/**
+ * Reports the roots for which `init` would install something else, because of an exported variable that `warm` does not
+ * send. `used` is the environment of a finished scan. Nothing that is read through `openFiles` may be sent.
+ */
+export async function findVariablesIgnoredByWarm(
+  roots: readonly string[],
+  used: ExportedVariableTracker,
+  openFiles: (environment: InitEnvironment) => SourceFileSystem,
+): Promise<UncoveredDependency[]> {
+  const ignored = Object.entries(process.env).flatMap(([name, value = '']) =>
+    used.has(name) || !maySelectItems(name, value) ? [] : [[name, value] as const],
+  )
+  const names = ignored.map(([name]) => name).filter((name) => used.wasRead(name))
+  if (names.length === 0) return []
+  const forWarm = new SourceTree(openFiles(new Map(used)))
+  const forInit = new SourceTree(openFiles(new Map([...used, ...ignored])))
+  const reason = `init would install something else here, because of the exported ${names.join(' or ')}, which warm does not send`
+  const remedy = `If that is no secret, pass ${names.map((name) => `--env ${name}="$${name}"`).join(' ')}. If init does not get it, unset it.`
+  const gaps: UncoveredDependency[] = []
+  for (const path of roots) {
+    const warmed = new Set(listChoices(await scanForBothClients({ tree: forWarm, path })))
+    const needed = listChoices(await scanForBothClients({ tree: forInit, path }))
+    if (needed.some((choice) => !warmed.has(choice))) gaps.push({ file: path || '.', reason, remedy })
+  }
+  return gaps
+}
+
+/** Many pipelines export arguments such as `-no-color`, which are not worth two more scans. */
+function maySelectItems(name: string, value: string): boolean {
+  return TF_CLI_ARGS_VARIABLES.includes(name) ? value.includes('-var') : !CLIENT_SETTING.test(name)
+}
+
+/** A text for each module and provider, and for each place at which the scan could not decide. */
+function listChoices({ calls, providers, problems, separate }: InitRequirements): string[] {
+  return [
+    ...calls.map(({ source, version }) => `${source} ${version}`),
+    ...providers.map(({ source, constraint }) => `${formatProviderAddress(source)} ${constraint}`),
+    ...problems.map(({ file, line }) => `${file}:${line}`),
+    ...separate.flatMap(listChoices),
+  ]
+}
