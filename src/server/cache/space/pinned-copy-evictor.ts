@@ -74,15 +74,18 @@ export class PinnedCopyEvictor {
       const copies = found.flatMap((each) => each.copies).sort((a, b) => a.usedAt - b.usedAt)
       let freed = 0
       let unsaved = 0
+      let hasSavedCopy = false
       while (copies.length > 0 && excess() > 0) {
         const batch = takeEvictionBatch(copies, excess())
         const isSaved = await Promise.all(batch.map((copy) => copy.isInBucket()))
+        hasSavedCopy ||= isSaved.includes(true)
         for (const [index, copy] of batch.entries()) {
           if (!isSaved[index]) unsaved += 1
           else if (excess() > 0) freed += await copy.evict()
         }
       }
-      this.#mayFreeMore = freed > 0 || found.some(({ isBusy }) => isBusy)
+      // A saved copy that freed nothing came into use after it was listed.
+      this.#mayFreeMore = hasSavedCopy || found.some(({ isBusy }) => isBusy)
       if (freed > 0 || unsaved === 0) return
       this.#pause({ copies: unsaved }, 'the bucket lacks them or has other files; run "terramirror verify"')
     } catch (err) {

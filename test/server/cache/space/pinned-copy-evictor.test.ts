@@ -242,3 +242,12 @@ describe('a full replica whose bucket fails', () => {
     expect(await runFor(21_000, replica.download('new'))).toBe('stored')
   })
 })
+
+it('space may still become free if a saved copy came into use, although the bucket lacks another', async () => {
+  const evictor = new PinnedCopyEvictor({ log: createRecordingLog().log })
+  const copies = [false, true].map((isSaved, usedAt) => {
+    return { size: 1, usedAt, isInBucket: async () => isSaved, evict: async () => 0 }
+  })
+  evictor.addSource(async () => ({ copies, isBusy: false }))
+  expect([await evictor.evict(() => 1), await evictor.evict(() => 1)]).toEqual([true, true])
+})
