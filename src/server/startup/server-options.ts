@@ -12,7 +12,7 @@ export interface ServerOptions {
   readonly log: Log
   /** The files whose changes reload `config`, including the configuration file. */
   readonly listWatchedFiles?: () => readonly string[]
-  /** Nobody has configured `programs`, so a version file cannot fail `warm --strict`. */
+  /** Nobody has configured `programs`, so a version file cannot fail `warm`. */
   readonly impliesPrograms?: boolean
   /** Milliseconds since 1970; tests bring their own clock. */
   readonly now?: () => number

@@ -39,7 +39,7 @@ export interface RequirementScanProblem extends FileAndLine {
   readonly reason: string
   /** Replaces the usual remedy for its kind. */
   readonly remedy?: string | undefined
-  /** The result may well be complete, so this fails nothing, even with `--strict`. */
+  /** The result may well be complete, so this fails nothing. */
   readonly isWarning?: boolean
   /** Only OpenTofu and versions of Terraform before 1.17 reject the syntax. */
   readonly needsTerraform?: boolean
