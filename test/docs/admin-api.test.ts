@@ -1,9 +1,9 @@
 import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
-import { mkdir, rm, symlink, writeFile } from 'node:fs/promises'
+import { mkdir, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { requestAdmin } from '../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
@@ -74,6 +74,14 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     else expect([200, 201, 202, 204], body).toContain(status)
   })
 
+  test('the documented request for lock files fails if one of them cannot be read', async () => {
+    const unreadable = `${mirror.directory}/infra/other/.terraform.lock.hcl`
+    await mkdir(unreadable, { recursive: true })
+    onTestFinished(() => rm(unreadable, { recursive: true }))
+    const command = commands.find((each) => each.includes('cat infra/'))?.replace('--fail-with-body', '') ?? ''
+    expect((await run(command)).status).toBe(400)
+  })
+
   test('the documented success and failure of a warm are what the mirror responds', async () => {
     const shown = [...page.matchAll(/^```json\n(.*?)^```/gms)].map(([, text = '']) => JSON.parse(text))
     const warm = commands.find((command) => command.includes('warm?wait=true'))?.replace('--fail-with-body', '') ?? ''
@@ -87,10 +95,18 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     async () => {
       const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
       const warm = () => execute('sh', ['-euc', script], { cwd: mirror.directory })
-      expect(JSON.parse((await warm()).stdout).pin.items).toHaveLength(2)
+      const readReport = () => readFile(`${mirror.directory}/warm.json`, 'utf8')
+      await warm()
+      expect(JSON.parse(await readReport()).pin.items).toHaveLength(2)
+
+      // Root can read everything, so a loop stands in for a directory that `find` cannot enter.
+      await symlink('..', `${mirror.directory}/infra/app/loop`)
+      await expect(warm()).rejects.toMatchObject({ code: 22 })
+      await rm(`${mirror.directory}/infra/app/loop`)
 
       await writeFile(`${mirror.directory}/infra/app/a beta.tf`, 'provider "beta" {\n  version = "1.0.0"\n}\n')
-      await expect(warm()).rejects.toMatchObject({ stdout: expect.stringContaining('hashicorp/beta') })
+      await expect(warm()).rejects.toMatchObject({ code: 22 })
+      expect(await readReport()).toContain('hashicorp/beta')
     },
   )
 
@@ -114,7 +130,8 @@ describe('the requests in docs/admin-api.md and docs/warming.md', () => {
     await symlink('user@host.1234', join(cwd, 'infra/app/.#main.tf'))
     await mkdir(join(cwd, 'infra/notes.tf'))
     const script = jqScript.replaceAll('https://localhost:8444/', mirror.adminUrl)
-    const { cached, coverage } = JSON.parse((await execute('sh', ['-euc', script], { cwd })).stdout)
+    await execute('sh', ['-euc', script], { cwd })
+    const { cached, coverage } = JSON.parse(await readFile(join(cwd, 'warm.json'), 'utf8'))
     expect(cached).toHaveLength(2)
     expect(coverage.roots).toMatchObject(
       ['app', 'modules/locked', 'modules/plain', 'modules/unit'].map((each) => ({ path: `infra/${each}` })),
