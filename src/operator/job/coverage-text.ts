@@ -46,9 +46,7 @@ export function describeWaysToSucceed(
   if (failure === undefined || failure === 'unfinished' || coverage === undefined) return ''
   const root = findRootToExclude(coverage)
   return [
-    root === undefined
-      ? ''
-      : `To skip a root that no one deploys, exclude it, as in --exclude ${shellQuote(`./${root}`)}\n`,
+    root === undefined ? '' : `To skip a root, exclude it, as in --exclude ${shellQuote(`./${root}`)}\n`,
     failure === 'coverage' ? 'To accept a partial result, add --no-strict. A pin set then only grows.\n' : '',
   ].join('')
 }

@@ -131,7 +131,8 @@ export function forkRequirementScan(scan: RequirementScan): RequirementScan {
   return { ...scan, requirements }
 }
 
-const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init through this mirror before you export.'
+const CHECK_EXPRESSION =
+  'Check the expression. If init accepts it, add what it needs to the command by name, and skip its root with --exclude.'
 const MAX_VISITS = 20_000
 
 /** Counts a call. False if the root has made too many, which is reported once. */

@@ -24,7 +24,7 @@ const TIDY_LOCK_FILE = 'If no module or state needs the provider anymore, run in
 const PROBLEM_REMEDIES: Readonly<Record<RequirementScanProblemKind, string>> = {
   syntax: FIX_FILE,
   invalid: FIX_FILE,
-  unknown: 'Warm what it needs by name, or run init through this mirror before you export.',
+  unknown: 'Make the value constant. Or add what it needs to the command by name, and skip its root with --exclude.',
   missing: 'Correct the path. If it is in a git submodule, run "git submodule update --init --recursive".',
 }
 const FAILURE_REMEDIES: Readonly<Record<string, string>> = {

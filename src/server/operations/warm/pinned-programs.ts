@@ -1,4 +1,5 @@
 import { tryOrUndefined } from '../../../base/errors.ts'
+import type { TerraformOrTofu } from '../../../terraform/protocol/client-configuration.ts'
 import { parseProgramConstraint } from '../../../terraform/protocol/programs.ts'
 import {
   describeInvalidVersionPin,
@@ -41,4 +42,10 @@ export function addProgramsFromVersionFiles(
   }
   const warnings = unread.map((gap) => ({ ...gap, isExtra: true }))
   return { ...request, providers, notCovered: [...request.notCovered, ...warnings] }
+}
+
+/** The clients of which any of these files pins a version. */
+export function listPinnedClients(texts: ReadonlyMap<string, string>): TerraformOrTofu[] {
+  const pins = [...texts].flatMap(([path, text]) => parseVersionPinFile(path, text) ?? [])
+  return (['terraform', 'tofu'] as const).filter((client) => pins.some(({ program }) => program.name === client))
 }

@@ -65,7 +65,7 @@ export function expandStackBlock(
   if (used.instances + elements.length > MAX_INSTANCES) {
     throw new HclNotConstantError(
       `its root expands to more than ${MAX_INSTANCES} instances`,
-      'Split the stack, or run init through this mirror before you export.',
+      'Split the stack, or warm what it needs by name and skip it with --exclude.',
     )
   }
   used.instances += elements.length

@@ -56,8 +56,8 @@ const MAX_OUTCOMES = 64
 /** The total for all files and outcomes of a unit, which stay in memory until its module is fetched. */
 const MAX_TOTAL_LENGTH = 8_000_000
 const UNKNOWN_BACKEND_REMEDY =
-  'If it overwrites a file that requires providers or calls modules, run init through this mirror before you export.'
-const UNKNOWN_SETTING_REMEDY = 'If that line sets version or provider, run init through this mirror before you export.'
+  'If it overwrites a file that requires providers or calls modules, add what it needs to the command by name.'
+const UNKNOWN_SETTING_REMEDY = 'If that line sets version or provider, add that provider to the command by name.'
 
 /** Generates the files of a unit once for each possible outcome of the conditions that cannot be evaluated. */
 export async function generateTerragruntFiles(

@@ -39,6 +39,17 @@ describe('a second client that warm only guessed', () => {
   }
 
   it.each([
+    [{ '.opentofu-version': '1.11.5' }, ['terraform', 'tofu']],
+    [{ '.tool-versions': 'opentofu 1.11.5' }, ['terraform', 'tofu']],
+    [{ '.tool-versions': 'terraform 1.15.5' }, ['terraform']],
+    [{ '.opentofu-version': '1.11.5', 'a/.terraform.lock.hcl': lock(`${TERRAFORM}/acme/widget`) }, ['terraform']],
+  ])('with %j, a root is fetched for %j', async (files, clients) => {
+    const configuration = { ...files, 'a/main.tf': requireProvider('acme/widget') }
+    const { job } = await runWarmJob(serving(TERRAFORM, TOFU), { configuration })
+    expect(job.coverage?.roots).toEqual([{ path: 'a', clients }])
+  })
+
+  it.each([
     ['its registry does not publish', [TERRAFORM, TOFU]],
     ['the mirror does not serve', [TERRAFORM]],
   ])('what %s is a warning, unless the client is named or certain', async (_, hosts) => {
