@@ -5,8 +5,8 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { writeUserFileAtomically } from '../base/files/replace-user-file.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
+import { readTextFile } from '../base/files/text-file.ts'
 import { parseJsonObject } from '../base/json.ts'
-import { listFirst } from '../base/list-first.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { printNotice } from '../command-line/terminal/output.ts'
 import { parseMirrorDirectoryPath } from '../terraform/protocol/mirror-directory.ts'
@@ -16,7 +16,6 @@ import {
 } from '../terraform/protocol/mirror-directory-contents.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
-const MAX_NAMED = 3
 
 /** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
 export interface ProviderMirrorDirectory {
@@ -40,7 +39,7 @@ export async function scanProviderMirrorDirectory(path: string): Promise<Provide
     // Reading a pipe could take forever.
     const mayBeText = entry.isFile() || entry.isSymbolicLink()
     if (mayBeText && isMirrorDirectoryMetadataPath(name))
-      contents.addMetadata(name, await readFile(file, 'utf8').catch(() => ''))
+      contents.addMetadata(name, await readTextFile(file).catch(() => ''))
   }
   const skipped = contents.listSkipped()
   if (archives.length + skipped.length === 0) {
@@ -49,10 +48,8 @@ export async function scanProviderMirrorDirectory(path: string): Promise<Provide
       `${path} is not a directory that "terraform providers mirror" wrote: it has no ${expected}; to import an export, name its file`,
     )
   }
-  if (contents.unreadable.length > 0)
-    printNotice(
-      `cannot read ${listFirst(contents.unreadable, MAX_NAMED)} in ${path} as JSON, so a missing zip may go unnoticed; run "providers mirror" again`,
-    )
+  const unreadable = contents.describeUnreadable()
+  if (unreadable !== undefined) printNotice(`${path}: ${unreadable}`)
   const sizes = await Promise.all(archives.map(async (name) => (await stat(join(path, name))).size))
   return { path, archives: archives.sort(), skipped, bytes: sizes.reduce((sum, size) => sum + size, 0) }
 }

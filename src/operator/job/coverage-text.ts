@@ -1,12 +1,13 @@
 import type { WarmFailureKind } from '../../admin-api/job-failure.ts'
 import type { UncoveredDependency, WarmCoverage } from '../../admin-api/jobs.ts'
 import { shellQuote } from '../../base/runtime/shell-quote.ts'
-import { formatSameCause, groupByCause } from './failure-cause.ts'
+import { formatSameCause, groupByCause, limitCauses } from './failure-cause.ts'
 
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
-const MAX_CAUSES = 20
 const MAX_NOTED = 3
+
+const ITEM_NAME = /^\w\S*\/\S+\//
 
 interface CoverageTextOptions {
   /** Lists all that this text leaves out. Without it, nothing is left out. */
@@ -66,25 +67,22 @@ function formatGaps(
   { fullListCommand, repeatsCauses }: CoverageTextOptions,
 ): string[] {
   const groups = repeatsCauses ? listed.map((gap) => [gap] as const) : groupByCause(listed)
-  const shown = groups.slice(0, fullListCommand === undefined ? undefined : MAX_CAUSES)
+  const shown = fullListCommand === undefined ? groups : limitCauses(groups)
   return [
     ...shown.flatMap(([{ file, line, reason, remedy }, ...others]) => [
       `  ${formatLocation(file, line)}${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
-      ...formatSameCause(
-        others.map((other) => nameGap(other, reason)),
-        fullListCommand,
-      ),
+      ...formatSameCause(others.map(nameGap), fullListCommand),
     ]),
     ...formatRest(count - shown.flat().length, fullListCommand),
   ]
 }
 
-/** What sets a gap apart from another one, which has the same cause and the reason `explained`. */
-function nameGap({ file, line, reason, item }: UncoveredDependency, explained: string): string {
-  const [subject] = reason.split(': ')
-  const name = item ?? (reason === explained ? '' : subject)
-  return `${formatLocation(file, line)}${name}`.replace(/: $/, '')
+/** Where a gap is, and the item that its reason begins with. */
+function nameGap({ file, line, reason }: UncoveredDependency): string {
+  const [subject = ''] = reason.split(': ')
+  const isAboutItem = file === '' || ITEM_NAME.test(subject)
+  return `${formatLocation(file, line)}${isAboutItem ? subject : ''}`.replace(/: $/, '')
 }
 
 /** Empty for an item that the request names, and for the job as a whole. */

@@ -5,12 +5,9 @@ import type { ExitCode } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
 import { formatSeconds } from '../../command-line/terminal/time-format.ts'
 import { describeWaysToSucceed, formatWarmCoverage } from './coverage-text.ts'
-import { formatSameCause, groupByCause } from './failure-cause.ts'
+import { formatSameCause, groupByCause, limitCauses } from './failure-cause.ts'
 import { formatJobItemResult, formatOutcomeCounts } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
-
-/** A longer list would scroll the summary away. `jobs show` lists everything. */
-const MAX_CAUSES = 20
 
 /**
  * Prints a summary, each cause of failure, `details`, and what is not covered. With `json`, prints the job and
@@ -53,14 +50,15 @@ function formatFailedItems({ id, kind, coverage }: Job, items: readonly JobItem[
   const listedNames = new Set(listed.map(({ item }) => item))
   const fullListCommand = `terramirror jobs show ${id} --outcome failed --all`
   const groups = groupByCause(items.filter(({ item }) => !listedNames.has(item)))
-  const lines = groups.slice(0, MAX_CAUSES).flatMap(([first, ...others]) => [
+  const shown = limitCauses(groups)
+  const lines = shown.flatMap(([first, ...others]) => [
     `  ${formatJobItemResult(kind, first)}`,
     ...formatSameCause(
       others.map(({ item }) => item),
       fullListCommand,
     ),
   ])
-  const omitted = groups.slice(MAX_CAUSES).flat().length
+  const omitted = groups.flat().length - shown.flat().length
   return omitted === 0 ? lines : [...lines, `  and ${omitted} more: ${fullListCommand}`]
 }
 

@@ -5,7 +5,7 @@ import { UsedMemberTracker } from '../../terraform/hcl/used-members.ts'
 import { HclNotConstantError, type HclValue, tryEvaluateHcl } from '../../terraform/hcl/value.ts'
 import type { VariableTypeConstraint } from '../../terraform/hcl/variable-types.ts'
 import { createWithheldTfVarError, TF_VAR_PREFIX, WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
-import { splitSourceCredentials } from './source-credentials.ts'
+import { listVariablesInUrlCredentials, splitSourceCredentials } from './source-credentials.ts'
 
 /** The API's limit. */
 const MAX_VALUE_LENGTH = 4_096
@@ -19,6 +19,7 @@ const URL_WITH_PASSWORD = /:\/\/[^\s/@:]*:[^\s/@]+@/
 export class ExportedVariableTracker extends Map<string, string> implements InitEnvironment {
   readonly #given: Readonly<Record<string, string>>
   readonly #exported: ReadonlyMap<string, string>
+  readonly #sensitive = new Set<string>()
   readonly #usedAsText = new Set<string>()
   readonly #usedAsCollection = new Map<string, HclValue>()
   readonly #members = new UsedMemberTracker()
@@ -58,6 +59,7 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
     const text = super.get(name)
     if (text === undefined) return undefined
     useRunnerVariable(name)
+    if (type.isSensitive) this.#sensitive.add(name)
     const value = type.read(text)
     if (typeof value === 'object') return getOrCompute(this.#usedAsCollection, name, () => this.#members.track(value))
     this.#usedAsText.add(name)
@@ -94,8 +96,10 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
       const { credentials, rest } = splitSourceCredentials(source)
       return { variables, rest, credentials: credentials.filter(isComputed) }
     })
+    const inUrls = new Set(sentFiles.flatMap(listVariablesInUrlCredentials))
     const exported = Array.from(this.#exported, ([name, text]) => {
-      const used = this.#formatUsedPart(name, text)
+      const isSecret = this.#sensitive.has(name) || inUrls.has(name)
+      const used = isSecret && text !== '' ? undefined : this.#formatUsedPart(name, text)
       const isSendable =
         used !== undefined && used.length <= MAX_VALUE_LENGTH && !this.#mayBeSecret(name, used, sources)
       return [name, isSendable ? used : WITHHELD_TF_VAR_VALUE]

@@ -1,3 +1,9 @@
+import { TF_VAR_PREFIX } from '../../terraform/hcl/withheld-tf-var.ts'
+
+/** Between `://` and `@`, with any interpolations. */
+const WRITTEN_USER = /:\/\/(?:\$\{[^{}\n]{1,200}\}|[^\s/@"$]){1,200}@/g
+/** A whole variable. The member of an object is withheld only if it reaches a source. */
+const VARIABLE = /(?:\bvar\.|"TF_VAR_)([\w-]+)(?![\w.[-])/g
 const GETTER_AND_SCHEME = /^(?:\w+::)?(?:[\w+]+:\/\/)?/
 /** A password may have an unescaped `?`, so a query needs a path before it, and begins with a parameter. */
 const ADDRESS_AND_QUERY = /^([^?/]*\/[^?]*)\?([\w.-]+=.*)$/s
@@ -24,4 +30,13 @@ export function splitSourceCredentials(source: string): { credentials: string[];
     credentials: [...users, ...secretParameters],
     rest: `${prefix}${publicAddress}?${publicParameters.join('&')}`,
   }
+}
+
+/**
+ * The `TF_VAR_…` that a file writes into the user or password of any URL. A function such as `coalesce` reads that
+ * value, even if the source is then another URL.
+ */
+export function listVariablesInUrlCredentials(text: string): string[] {
+  const users = text.match(WRITTEN_USER) ?? []
+  return users.flatMap((user) => Array.from(user.matchAll(VARIABLE), ([, name]) => TF_VAR_PREFIX + name))
 }

@@ -80,17 +80,19 @@ export function createExportImportOperations(
     )
     const { exports, directories } = createImporters(mirror, impactReporter, options)
     const findEvictions = mayLoseItems(mirror, options) ? await watchEvictions(mirror) : undefined
-    const { items, skipped } =
+    const { items, skipped, notice } =
       layout === 'export'
-        ? { items: await exports.importArchive(mirror.view, archive, signal, only), skipped: [] }
+        ? { items: await exports.importArchive(mirror.view, archive, signal, only), skipped: [], notice: undefined }
         : await directories.importFiles(mirror.view, readTarEntries(archive, damagedMirrorDirectoryTarError), signal)
     options.audit.countFailures(items)
     // A cleanup must know the time of this import, also after a crash or at another replica.
     await settledWithin(Promise.all([mirror.usage.flush(), fleet?.usage.flush()]), SAVE_MS)
     const evicted = await findEvictions?.(items, signal)
+    const impact = await impactReporter.finish(items, evicted?.items)
     return {
       items,
-      ...(await impactReporter.finish(items, evicted?.items)),
+      ...impact,
+      ...(notice !== undefined && { changes: [notice, ...impact.changes] }),
       ...(config.mode !== 'sealed' && { fetchesMissing: true }),
       ...(skipped.length > 0 && { skipped }),
       ...(evicted && { evicted }),

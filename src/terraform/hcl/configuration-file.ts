@@ -88,7 +88,7 @@ export interface ModuleCallBlock {
 /** The `ImplicitProviderRequirement.key` of an import into a child module. */
 export const CHILD_MODULE_IMPORT_BLOCK_KEY = 'module'
 
-const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable', 'const'] as const
+const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable', 'sensitive', 'const'] as const
 const TYPED = { labels: 2 }
 
 /** The blocks that `readFileDeclarations` reads. */

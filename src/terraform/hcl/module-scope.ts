@@ -37,8 +37,8 @@ export function createHclModuleScope(
 ): HclEvaluationScope {
   const { tree, path } = directory
   const variable = (name: string): HclValue => {
-    const { default: fallback, type: written, nullable = true } = variables.get(name) ?? {}
-    const type = new VariableTypeConstraint(name, written)
+    const { default: fallback, type: written, nullable = true, sensitive } = variables.get(name) ?? {}
+    const type = new VariableTypeConstraint(name, written, { isSensitive: sensitive === true || sensitive === 'true' })
     const given = inputs(name, type)
     if (given !== undefined && (given !== null || asHclBoolean(evaluateExpression(nullable, EMPTY_EVALUATION_SCOPE))))
       return type.convert(given)

@@ -36,11 +36,14 @@ const ANY: HclExpression = { kind: 'name', name: 'any' }
  * clients reject such a value outright.
  */
 export class VariableTypeConstraint {
+  /** Clients reject a source or version that is derived from such a variable. */
+  readonly isSensitive: boolean
   readonly #name: string
   readonly #type: HclExpression | undefined
   #converted = 0
 
-  constructor(name: string, written: HclExpression | undefined) {
+  constructor(name: string, written: HclExpression | undefined, { isSensitive = false } = {}) {
+    this.isSensitive = isSensitive
     this.#name = name
     // The JSON syntax has the type in a string.
     this.#type = typeof written === 'string' ? this.#parse(written, 'type') : written

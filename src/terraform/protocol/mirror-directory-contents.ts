@@ -1,9 +1,11 @@
-import { parseJsonObject } from '../../base/json.ts'
+import { isJsonObject, parseJsonObject } from '../../base/json.ts'
+import { listFirst } from '../../base/list-first.ts'
 import { type MirrorDirectoryArchive, parseMirrorDirectoryPath, parseUnpackedProviderPath } from './mirror-directory.ts'
 import { formatPlatform } from './platform.ts'
 import { formatProviderAddress } from './provider-address.ts'
 
 const METADATA_FILE = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
+const MAX_NAMED = 3
 const INDEX_FILE = '/index.json'
 
 /** True for the relative path of a provider's `index.json` or `VERSION.json`. */
@@ -16,8 +18,7 @@ export function isMirrorDirectoryMetadataPath(path: string): boolean {
  * relative, with slashes, and can be added in any order.
  */
 export class MirrorDirectoryContents {
-  /** The metadata files that are not JSON objects. What they should list is unknown. */
-  readonly unreadable: string[] = []
+  readonly #unreadable: string[] = []
   readonly #found = new Set<string>()
   readonly #packed = new Set<string>()
   /** `ADDRESS/VERSION` for each version in an `index.json`. */
@@ -41,13 +42,19 @@ export class MirrorDirectoryContents {
   addMetadata(path: string, text: string): void {
     const metadata = parseJsonObject(text)
     if (metadata === undefined) {
-      this.unreadable.push(path)
+      this.#unreadable.push(path)
     } else if (path.endsWith(INDEX_FILE)) {
       const address = path.slice(0, -INDEX_FILE.length)
-      for (const version of Object.keys(Object(metadata.versions))) this.#indexed.add(`${address}/${version}`)
+      for (const version of listKeys(metadata.versions)) this.#indexed.add(`${address}/${version}`)
     } else {
-      this.#platforms.set(path.replace(/\.json$/, ''), Object.keys(Object(metadata.archives)))
+      this.#platforms.set(path.replace(/\.json$/, ''), listKeys(metadata.archives))
     }
+  }
+
+  /** Undefined if all metadata files are JSON objects. */
+  describeUnreadable(): string | undefined {
+    if (this.#unreadable.length === 0) return undefined
+    return `cannot read ${listFirst(this.#unreadable, MAX_NAMED)} as JSON, so a missing zip may go unnoticed; run "providers mirror" again`
   }
 
   /**
@@ -59,8 +66,19 @@ export class MirrorDirectoryContents {
       .flatMap((release) => this.#platforms.get(release)?.map((platform) => `${release}/${platform}`) ?? [])
       .flatMap((path) => parseUnpackedProviderPath(path) ?? [])
     const offered = new Set([...this.#found, ...listed.map(formatLine)])
-    return [...offered].filter((line) => !this.#packed.has(line)).sort()
+    const releases = new Set([...offered].map((line) => line.slice(0, line.lastIndexOf(' '))))
+    // Without its `VERSION.json` and any package, the platforms of a version are unknown.
+    const withoutFiles = [...this.#indexed]
+      .filter((release) => !this.#platforms.has(release))
+      .flatMap((release) => parseUnpackedProviderPath(`${release}/linux_amd64`) ?? [])
+      .map(({ address, version }) => `${formatProviderAddress(address)} ${version}`)
+      .filter((release) => !releases.has(release))
+    return [...[...offered].filter((line) => !this.#packed.has(line)), ...withoutFiles].sort()
   }
+}
+
+function listKeys(value: unknown): string[] {
+  return isJsonObject(value) ? Object.keys(value) : []
 }
 
 function formatLine({ address, version, platform }: MirrorDirectoryArchive): string {

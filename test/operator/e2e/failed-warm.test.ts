@@ -69,6 +69,18 @@ test('the same failure at two hosts is two causes, and jobs show gives the reaso
   expect(count((await runAdminCommand(mirror, 'jobs', 'show', id)).stdout, 'Add the registry')).toBe(24)
 })
 
+test('an expression that many units repeat is explained once, and many syntax errors hide no other cause', async () => {
+  const names = Array.from({ length: 25 }, (_, index) => `${index}`)
+  const { stdout } = await warmFiles({
+    ...Object.fromEntries(names.map((n) => [`a${n}/terragrunt.hcl`, 'terraform {\n  source = run_cmd("x")\n}\n'])),
+    ...Object.fromEntries(names.map((n) => [`b${n}/main.tf`, `module "m${n}" {}\n`])),
+    'z/main.tf': requireProviders(listProviders(`${REGISTRY_HOST}/denied`)),
+  })
+  expect([count(stdout, 'run_cmd'), count(stdout, 'UPSTREAM_STATUS')], stdout).toEqual([1, 1])
+  expect(stdout).toMatch(/24 more with the same cause:\n {6}a1\/terragrunt\.hcl:2\n/)
+  expect(stdout).toMatch(/\n {2}and 6 more: /)
+})
+
 test('a dry run lists every item, but repeats no explanation for them', async () => {
   const { code, stdout } = await warmFiles(
     { 'main.tf': requireProviders(listProviders('one.example.test/acme')) },

@@ -137,6 +137,11 @@ describe('a value in the credentials of a source is never sent, and that source 
   const generated = `module "m" { source = "git::https://#{upper(get_env("TF_VAR_password"))}@${REPOSITORY}" }`
 
   test.each<[string, Texts, Texts?]>([
+    ['a URL that is not chosen', inModule(`coalesce("./m", "git::https://ci:#{var.password}@${REPOSITORY}")`)],
+    [
+      'a sensitive variable that is read beside the source',
+      { 'main.tf': `variable "password" {\n  sensitive = true\n}\n${callSource('["./m", var.password][0]')}` },
+    ],
     ['a user', inModule(`"git::https://#{var.password}@${REPOSITORY}"`)],
     ['a password', inModule(`"git::https://ci:#{var.password}@${REPOSITORY}?ref=v1"`)],
     ['a value that is also the ref', inModule(`"git::https://#{var.password}@${REPOSITORY}?ref=#{var.password}"`)],

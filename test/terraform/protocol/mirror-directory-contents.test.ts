@@ -5,7 +5,7 @@ import { MirrorDirectoryContents } from '../../../src/terraform/protocol/mirror-
 const PROVIDER = 'registry.example.test/acme/widget'
 const VERSIONS = ['1.0.0', '1.1.0-rc1', '2.0.0+build']
 
-test('a package is skipped exactly if the index and its version list it, and its zip is missing', () => {
+test('a package is skipped exactly if the index lists its version, and its zip is missing', () => {
   const versions = fc.subarray(VERSIONS)
   const property = fc.property(versions, versions, versions, (indexed, listed, packed) => {
     const contents = new MirrorDirectoryContents()
@@ -14,8 +14,9 @@ test('a package is skipped exactly if the index and its version list it, and its
     contents.addMetadata(`${PROVIDER}/index.json`, JSON.stringify(index))
     for (const version of packed)
       contents.addEntry(`${PROVIDER}/terraform-provider-widget_${version}_linux_arm.zip`, { isFile: true })
-    const missing = indexed.filter((version) => listed.includes(version) && !packed.includes(version))
-    expect(contents.listSkipped()).toEqual(missing.map((version) => `${PROVIDER} ${version} linux_arm`))
+    const missing = indexed.filter((version) => !packed.includes(version))
+    const formatLine = (version: string) => `${PROVIDER} ${version}${listed.includes(version) ? ' linux_arm' : ''}`
+    expect(contents.listSkipped()).toEqual(missing.map(formatLine))
   })
   fc.assert(property, { seed: 1 })
 })
@@ -26,7 +27,10 @@ test('metadata of any shape is read, and text that is no JSON object is reported
     contents.addMetadata(`${PROVIDER}/index.json`, JSON.stringify({ versions }))
     contents.addMetadata(`${PROVIDER}/1.0.0.json`, JSON.stringify({ archives }))
     contents.addMetadata(`${PROVIDER}/2.0.0.json`, JSON.stringify({ archives }).slice(0, -1))
-    expect([contents.listSkipped(), contents.unreadable]).toEqual([[], [`${PROVIDER}/2.0.0.json`]])
+    expect([contents.listSkipped(), contents.describeUnreadable()]).toEqual([
+      [],
+      expect.stringContaining('/2.0.0.json as JSON'),
+    ])
   })
   fc.assert(property, { seed: 1 })
 })

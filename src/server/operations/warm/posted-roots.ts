@@ -22,12 +22,14 @@ export interface PostedRoots {
   readonly optional: readonly string[]
   /** As from `listStackLockDirectories`. */
   readonly stackLocks: readonly string[]
+  /** False if none of the files makes a directory a root. */
+  readonly hasConfiguration: boolean
 }
 
 /**
  * Finds the roots among the files at `paths`, as the command does in a directory. The result depends only on the names
  * of configuration files and on what is read through `tree`. A stored request has both, so a resumed job finds the same
- * roots. If there are none, the top directory stands in, and is reported as empty.
+ * roots. If there are none, the top directory stands in.
  * @throws the signal's abort reason
  */
 export async function findPostedRoots(
@@ -38,7 +40,7 @@ export async function findPostedRoots(
   const searched = paths.filter((path) => !isInToolDirectory(path) && !PARENT_HCL_FILE.test(path))
   const stackLocks = listStackLockDirectories(searched)
   const candidates = await listCandidates(searched.filter((path) => !isInTerragruntStackDirectory(path)))
-  return { ...(await selectRoots(tree, candidates, signal)), stackLocks }
+  return { ...(await selectRoots(tree, candidates, signal)), stackLocks, hasConfiguration: candidates.length > 0 }
 }
 
 async function selectRoots(tree: SourceTree, candidates: readonly RootCandidate[], signal: AbortSignal) {

@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { readFile, rm } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { readPreviousExport } from '../../../../src/operator/transfer/previous-export.ts'
@@ -127,6 +127,17 @@ describe('import', () => {
     expect(await postImport(online, await airGap.export(address('listed')), '?layout=mirror')).toMatchObject({
       status: 400,
     })
+
+    const index = `${directory}/${address('listed')}/index.json`
+    const importBothWays = async (content: Buffer) => {
+      await writeFile(index, content)
+      await promisify(execFile)('tar', ['-cf', tar, '-C', directory, '.'])
+      return [await runAdminCommand(online, 'import', directory), await postImport(online, tar, '?layout=mirror')]
+    }
+    const fromWindows = Buffer.from(`\uFEFF${await readFile(index, 'utf8')}`, 'utf16le')
+    expect(await importBothWays(fromWindows)).toMatchObject([{ code: 1, stdout }, { json: { skipped: [skipped] } }])
+    const notice = expect.stringContaining('index.json as JSON')
+    expect(await importBothWays(Buffer.from('{'))).toMatchObject([{ stderr: notice }, { json: { changes: [notice] } }])
   })
 
   test.runIf(findGitHttpBackend())('fails for a branch that a/b replaces only if a pin set uses it', async () => {

@@ -118,3 +118,11 @@ test("the source of a unit's template counts only where the stack generates the 
   }
   expect(await warm({ configuration })).toMatchObject({ roots: ['infra/live'], gaps: [] })
 })
+
+test.each<[Files, boolean]>([
+  [{ 'README.md': '' }, false],
+  [{ prod: CALL }, false],
+  [{ '.terraform-version': '1.15.5' }, true],
+])('posted files succeed only if they can name something to warm: %j', async (configuration, succeeded) => {
+  expect(await warm({ configuration })).toMatchObject({ succeeded })
+})
