@@ -56,10 +56,10 @@ describe.skipIf(!isPseudoTerminalAvailable())('commands on a terminal', () => {
     expect(await run.exitCode).toBe(1)
     const { screen } = run
     expect(screen).toMatch(/widget 1\.0\.0 linux_amd64: refused: no listed key.*\r\n.*items \[/)
-    expect(screen).toMatch(/warm done in 3 min 20 s: 19 fetched, 1 refused; 2 MB\r\n/)
+    expect(screen).toMatch(/warm failed in 3 min 20 s: 19 fetched, 1 refused; 2 MB\r\n/)
     // The bars are gone before the summary, and the terminal wraps lines again.
     expect(screen.lastIndexOf('\u001b[?7h')).toBeGreaterThan(screen.lastIndexOf('\u001b[?7l'))
-    expect(screen.lastIndexOf('items [')).toBeLessThan(screen.indexOf('warm done'))
+    expect(screen.lastIndexOf('items [')).toBeLessThan(screen.indexOf('warm failed'))
   })
 
   test('Ctrl-C cancels the job and waits for it to end', async () => {
