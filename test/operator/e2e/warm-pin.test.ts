@@ -94,10 +94,14 @@ test('an item that is evicted before the pin fails the command, which names the 
   expect(await getSet()).toMatchObject({ items: [expect.stringContaining(slow)], incomplete: expect.any(String) })
 })
 
-test('the command exits with 1 if every item fails, and the set keeps its items', async () => {
+test.each([
+  [2, 404],
+  [1, 403],
+])('the command exits with %i if every item gets a %i, and the set keeps its items', async (code, status) => {
   await putSet('prod', OLD_ITEM)
+  origin.fault({ provider: 'acme/missing' }, { status })
   expect(await warm(`${REGISTRY_HOST}/acme/missing`)).toMatchObject({
-    code: 1,
+    code,
     stderr: expect.stringContaining('the job cached nothing, so there is nothing to pin'),
   })
   expect(await getSet()).toMatchObject({ items: [OLD_ITEM], incomplete: expect.any(String) })

@@ -199,7 +199,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
       await writeFile(file, lockOf('none'))
       await warm(`pin=${name}`, lockOf('alpha'))
       if (name === 'curl') expect((await warm('pin=curl', lockOf('none'))).code).toBe('WARM_FAILED')
-      else expect((await runAdminCommand(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(1)
+      else expect((await runAdminCommand(mirror, 'warm', '--lock-file', file, '--pin', name)).code).toBe(2)
       await pinned(name).toEqual([itemOf('alpha')])
       expect(await exportStrictly()).toMatchObject({ code: 1, stderr: expect.stringContaining('is incomplete') })
       await warm(`pin=${name}`, lockOf('alpha'))
