@@ -19,8 +19,8 @@ import {
 } from '../../../terraform/protocol/version-files.ts'
 import type { ReadonlyUncoveredDependency } from '../jobs/job.ts'
 import type { WithheldValues } from '../jobs/job-handler.ts'
-import { cleanConfigurationPath } from './configuration-tree.ts'
 import type { WarmInputUsage } from './input-usage.ts'
+import { cleanConfigurationPath } from './request-tree.ts'
 import type { WarmJobRequest } from './warm-request.ts'
 
 /*

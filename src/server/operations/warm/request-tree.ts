@@ -1,0 +1,112 @@
+import { posix } from 'node:path'
+import { invalidRequestError } from '../../../base/errors.ts'
+import { getTerraformFileKind, isInTerragruntStackDirectory } from '../../../terraform/hcl/file-names.ts'
+import {
+  createInMemorySourceFileSystem,
+  getSourceTreeParentPath,
+  SourceTree,
+} from '../../../terraform/hcl/source-tree.ts'
+import { isVersionPinFile } from '../../../terraform/protocol/version-files.ts'
+import type { WarmInputUsage } from './input-usage.ts'
+import type { WarmCoverageGap } from './parsed-warm-request.ts'
+import { findPostedRoots } from './posted-roots.ts'
+import type { WarmJobRequest } from './warm-request.ts'
+
+const NO_CONFIGURATION: WarmCoverageGap = {
+  file: '.',
+  reason: 'configuration has no .tf, .tofu, Terragrunt, Stack, lock or version file',
+  remedy: 'Use the path of each file as its key, as in "prod/main.tf".',
+}
+
+/** The files of a request with its roots, which are searched for unless the request lists them. */
+export async function openRequestTree(
+  texts: ReadonlyMap<string, string>,
+  request: WarmJobRequest,
+  usage: WarmInputUsage,
+  signal: AbortSignal,
+): Promise<{ tree: SourceTree; roots: readonly string[]; bareSources: ReadonlySet<string>; gaps: WarmCoverageGap[] }> {
+  const { configurationRoots, checkout } = request
+  const listed = new Set(configurationRoots?.map((path) => (path === '' ? '' : cleanConfigurationPath(path))))
+  const optional = new Set(checkout?.optional)
+  const bareSources = new Set<string>()
+  const tree = buildSourceTree(texts, request, { usage, bareSources, listed, optional })
+  usage.tree = tree
+  if (configurationRoots !== undefined) return { tree, roots: await listRoots(tree), bareSources, gaps: [] }
+  // The search uses the same tree, so each file is parsed once and counts against one memory limit.
+  const found = await findPostedRoots(tree, [...texts.keys()], signal)
+  for (const path of [...found.roots, ...found.stackLocks]) listed.add(path)
+  for (const path of [...found.optional, ...found.stackLocks]) optional.add(path)
+  // The search has also read directories that are no roots, such as the unit templates of a stack.
+  bareSources.clear()
+  const namesItems = found.hasConfiguration || [...texts.keys()].some(isVersionPinFile)
+  return { tree, roots: found.roots, bareSources, gaps: namesItems ? [] : [NO_CONFIGURATION] }
+}
+
+/** Leaves out the directories of a stack's lock files, which are listed only for `scanLockFilesAtOtherPaths`. */
+async function listRoots(tree: SourceTree): Promise<string[]> {
+  const listed = [...(tree.files.roots ?? [])]
+  const kinds = await Promise.all(listed.map(async (path) => (await tree.files.list(path))?.map(getTerraformFileKind)))
+  if (!kinds.some((each) => each?.includes('terragruntStack'))) return listed
+  const hasOnlyLockFile = (n: number) => kinds[n]?.every((kind) => kind === 'lock')
+  return listed.filter((path, n) => !(isInTerragruntStackDirectory(path) && hasOnlyLockFile(n)))
+}
+
+/** The caller keeps these, and can change them later. */
+interface TreeState {
+  /** Receives what is read. */
+  readonly usage: WarmInputUsage
+  /** Receives each source without configuration. */
+  readonly bareSources: Set<string>
+  /** As `SourceFileSystem.roots`. */
+  readonly listed: ReadonlySet<string>
+  readonly optional: ReadonlySet<string>
+}
+
+function buildSourceTree(
+  texts: ReadonlyMap<string, string>,
+  { checkout, withheld }: WarmJobRequest,
+  { usage, bareSources, listed, optional }: TreeState,
+): SourceTree {
+  const directories = new Set([''])
+  for (const path of texts.keys()) {
+    for (
+      let above = getSourceTreeParentPath(path);
+      !directories.has(above) && !above.endsWith('..');
+      above = getSourceTreeParentPath(above)
+    )
+      directories.add(above)
+  }
+  const links = new Map(Object.entries(checkout?.links ?? {}))
+  const withheldFiles = new Set(withheld?.files)
+  const exists = (path: string) =>
+    texts.has(path) || withheldFiles.has(path) || directories.has(path) || path.endsWith('..')
+  return new SourceTree({
+    ...createInMemorySourceFileSystem(texts),
+    read: (path) => {
+      usage.files.add(path)
+      return withheldFiles.has(path) ? undefined : texts.get(path)
+    },
+    onWithheldValue: (path, name) => usage.addWithheldValue(path, name),
+    exists,
+    hasEntries: (path) => {
+      if (!exists(path)) return false
+      bareSources.add(path)
+      return true
+    },
+    realPath: (directory) => links.get(directory) ?? directory,
+    isOptional: (path) => optional.has(path),
+    roots: listed,
+    environment: usage.trackEnvironment(checkout?.environment ?? {}),
+    location: checkout?.location,
+  })
+}
+
+/** Local modules may be outside the root, as in `../modules/net/main.tf`. Paths are only names: no file is opened. */
+export function cleanConfigurationPath(path: string): string {
+  const clean = posix.normalize(path.replaceAll('\\', '/'))
+  if (clean.startsWith('/') || clean.endsWith('/') || clean.endsWith('..') || /\p{Cc}/u.test(clean)) {
+    const problem = `configuration: ${JSON.stringify(path.slice(0, 80))} is not the path of a file, relative to the configuration's root`
+    throw invalidRequestError(problem)
+  }
+  return clean === '.' ? '' : clean
+}
