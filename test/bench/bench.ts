@@ -18,6 +18,7 @@ import { measureMemory } from './memory.ts'
 import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-throughput.ts'
 import { measureNewSidecar } from './new-sidecar.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
+import { measureRegistryRoutes } from './registry-routes.ts'
 import {
   describeRun,
   formatPerformancePage,
@@ -55,6 +56,7 @@ const SECTIONS: Readonly<
   requests: { tools: ['terraform', 'tofu'], measure: measureOriginRequests },
   roots: { tools: ['terraform', 'terragrunt'], measure: measureManyRootModules },
   documents: { tools: ['wrk', 'taskset'], measure: measureMetadataThroughput },
+  routes: { tools: ['wrk', 'taskset'], measure: measureRegistryRoutes },
   archives: { tools: ['taskset'], measure: measureCachedArchiveThroughput },
   cold: { tools: [], measure: measureUncachedDownloads },
   beside: { tools: ['wrk', 'taskset'], measure: measureLatencyDuringDownloads },

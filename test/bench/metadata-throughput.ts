@@ -32,7 +32,7 @@ const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadat
 requests without a token carry a cookie, so that they take the same path.`
 
 /** The URL to request, and the process that serves it. */
-interface Candidate {
+export interface Candidate {
   readonly url: string
   readonly service: MonitoredProcess
   readonly headers?: Record<string, string>
@@ -73,7 +73,8 @@ export async function measureTokenAuthOverhead(testbed: BenchEnvironment): Promi
   return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
 }
 
-async function publishDocuments(testbed: BenchEnvironment): Promise<void> {
+/** Publishes the provider `bench/documents`. */
+export async function publishDocuments(testbed: BenchEnvironment): Promise<void> {
   await testbed.publishOnce(
     { provider: 'bench/documents', version: '1.0.0', platforms: METADATA_BENCH_PLATFORMS },
     OLD_VERSIONS,
@@ -171,7 +172,7 @@ function atPeer({ service }: NginxBaseline, port: number, mirrorUrl: string): Ca
 }
 
 /** Requests per second of each candidate, and its CPU time for a request in µs, interleaved. */
-async function compareThroughput<Name extends string>(
+export async function compareThroughput<Name extends string>(
   count: number,
   candidates: Readonly<Record<Name, Candidate>>,
 ): Promise<{ rate: BenchmarkRounds<Name>; cpu: BenchmarkRounds<Name> }> {

@@ -77,14 +77,12 @@ export class StaticRegistryFiles {
     return release
   }
 
-  /** Writes version 1.0.0 of a module, `NAMESPACE/NAME/SYSTEM`. */
-  async publishModule(module: string, zip: Uint8Array): Promise<void> {
+  /** Writes version 1.0.0 of a module, `NAMESPACE/NAME/SYSTEM`, and a list with it and any `more` versions. */
+  async publishModule(module: string, zip: Uint8Array, more: readonly string[] = []): Promise<void> {
     const location = `/modules/${module}.zip`
     await this.#write(location, zip)
-    await this.#write(
-      `v1/modules/${module}/versions`,
-      JSON.stringify({ modules: [{ versions: [{ version: '1.0.0' }] }] }),
-    )
+    const versions = [...more, '1.0.0'].map((version) => ({ version }))
+    await this.#write(`v1/modules/${module}/versions`, JSON.stringify({ modules: [{ versions }] }))
     await this.#write(`v1/modules/${module}/1.0.0/download`, JSON.stringify({ location }))
   }
 
