@@ -167,7 +167,7 @@ function formatText({ level, time, msg, err, ...rest }: LogEntry): string {
   // Untrusted text must not control the terminal, or forge a log line.
   return `${parts
     .join(' ')
-    .replaceAll(/\p{Cc}+/gu, ' ')
+    .replaceAll(/[\p{Cc}\p{Zl}\p{Zp}]+/gu, ' ')
     .trimEnd()}\n${stack}`
 }
 

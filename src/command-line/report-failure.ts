@@ -10,10 +10,12 @@ export function printCommandFailure(cause: unknown): void {
   const isDeleted = syscall === 'uv_cwd' && code === 'ENOENT'
   const error = isDeleted ? new CommandError('the current directory no longer exists; change to another one') : cause
   const isOurs = isMirrorError(error) || error instanceof CommandError
-  const lines = isOurs
-    ? sanitizeForTerminal(error.message).split('\n')
-    : [error instanceof Error ? applySourceMapsToStackTrace(error.stack ?? error.message) : String(error)]
+  const lines = (isOurs ? error.message : describeBug(error)).split('\n').map(sanitizeForTerminal)
   const name = styleText('red', 'terramirror:', { stream: process.stderr })
   // A line of indented options gets no prefix, so that it can be pasted.
   process.stderr.write(lines.map((line) => (line.startsWith('  --') ? `${line}\n` : `${name} ${line}\n`)).join(''))
+}
+
+function describeBug(error: unknown): string {
+  return error instanceof Error ? applySourceMapsToStackTrace(error.stack ?? error.message) : String(error)
 }

@@ -94,15 +94,15 @@ const MARKS: Readonly<Record<DoctorFinding['verdict'], string>> = {
   problem: 'WRONG  ',
 }
 
-export function formatDoctorFindings(findings: readonly DoctorFinding[]): string {
+export function formatDoctorFindings(findings: readonly DoctorFinding[]): string[] {
   const lines = findings.map(({ check, verdict, text, remedy }) => {
-    const oneLine = (remedy === undefined ? text : `${text.replace(/\.$/, '')}. ${remedy}`).replaceAll(/\s*\n\s*/g, ' ')
-    return `${MARKS[verdict]}  ${check}: ${oneLine}\n`
+    const message = remedy === undefined ? text : `${text.replace(/\.$/, '')}. ${remedy}`
+    return `${MARKS[verdict]}  ${check}: ${message.replaceAll(/(?<!\s)\s*\n\s*/g, ' ')}`
   })
   const count = (verdict: DoctorFinding['verdict']) => findings.filter((each) => each.verdict === verdict).length
   const summary =
     count('problem') === 0 && count('warning') === 0
       ? 'no problems found'
       : `${count('problem')} wrong, ${pluralize(count('warning'), 'warning')}`
-  return `${lines.join('')}${summary}\n`
+  return [...lines, summary]
 }

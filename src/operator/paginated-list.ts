@@ -1,4 +1,5 @@
 import { print, printNotice, printRaw } from '../command-line/terminal/output.ts'
+import { formatTerminalJson } from '../command-line/terminal/sanitize.ts'
 import { TextTable, type TextTableColumn } from '../command-line/terminal/table.ts'
 import type { AdminListPage } from './api/client.ts'
 import { warnIfBucketIndexStale } from './commands/fleet-option.ts'
@@ -40,7 +41,7 @@ export async function printPaginatedList<Item>(
     next = page.next
     if (!all) break
   }
-  if (json) await printRaw(`${count === 0 ? START : ''}\n],${JSON.stringify({ next, ...extra }).slice(1)}\n`)
+  if (json) await printRaw(`${count === 0 ? START : ''}\n],${formatTerminalJson({ next, ...extra }).slice(1)}\n`)
   else if (count === 0) printNotice(empty)
   else if (next !== null) {
     const orCursor = hasCursor ? `, or --cursor '${next}' for the next page` : ''
@@ -51,7 +52,7 @@ export async function printPaginatedList<Item>(
 const START = '{"items":['
 
 function formatItems(items: readonly unknown[], isFirst: boolean): string {
-  const lines = items.map((item) => `\n${JSON.stringify(item)}`)
+  const lines = items.map((item) => `\n${formatTerminalJson(item)}`)
   if (lines.length === 0) return ''
   return `${isFirst ? START : ','}${lines.join(',')}`
 }

@@ -6,7 +6,9 @@ import { BASE_ENV, PROGRAM } from '../programs.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 test.each(['at noon', 'at noon.'])('doctor puts exactly one period between the finding "%s" and its remedy', (text) => {
-  expect(formatDoctorFindings([createDoctorFindingFactory('clock').problem(text, 'Wait.')])).toContain('at noon. Wait.')
+  expect(formatDoctorFindings([createDoctorFindingFactory('clock').problem(text, 'Wait.')])[0]).toContain(
+    'at noon. Wait.',
+  )
 })
 
 test('doctor reports a working directory that was deleted', async () => {

@@ -62,7 +62,7 @@ export function defineExecCommand(command: Command): void {
         const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: printNotice }
         const { exitStatus, traffic } = await execThroughMirror(argv, mirror, settings)
         const hasFailed = exitStatus !== 0
-        for (const explanation of traffic.listExplanations()) printNotice(explanation)
+        for (const explanation of traffic.listExplanations()) printNotice(explanation.split('\n'))
         if (hasFailed || !quiet) printNotice(traffic.summarize({ hasFailed }))
         if (record !== undefined) await writeRecord(record, formatRecord(traffic.listUsed(), hasFailed), 'w')
         return exitStatus

@@ -103,7 +103,7 @@ async function install(command: Command, args: readonly string[], options: Optio
     programs.push({ name: program.name, version, path, keyId, cached: isCached })
     const provenance = `${isCached ? 'from the local cache' : `from ${mirror.name}`}, signed by ${keyId}`
     if (!options.json)
-      await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${provenance}\n`)
+      await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${provenance}`)
   }
   for (const problem of new Set(programs.flatMap(({ path }) => findSearchPathProblem(path, env) ?? [])))
     printNotice(`warning: ${problem}`)

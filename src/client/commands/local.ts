@@ -30,7 +30,7 @@ export function defineBuiltInMirrorCommand(command: Command): void {
         `Configuration  ${config}${existsSync(config) ? '' : ' (does not exist; the defaults apply)'}`,
         `Log            ${log}`,
       ]
-      await print(`${lines.join('\n')}\n`)
+      await print(lines)
     })
   command
     .command('stop')

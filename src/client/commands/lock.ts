@@ -146,7 +146,7 @@ async function printResults(results: readonly LockFileCompletionResult[], platfo
     for (const text of warnings) printNotice(`warning: ${text}`)
     for (const text of errors) printNotice(text)
     const names = providers.map(({ address, version }) => `${address} ${version}`).join(', ')
-    if (providers.length > 0) await print(`${file}: ${status === 'updated' ? 'added' : 'lacks'} hashes of ${names}\n`)
+    if (providers.length > 0) await print(`${file}: ${status === 'updated' ? 'added' : 'lacks'} hashes of ${names}`)
   }
   const { size } = new Set(results.flatMap(({ unverified }) => unverified))
   if (size > 0)
@@ -156,5 +156,5 @@ async function printResults(results: readonly LockFileCompletionResult[], platfo
   const groups = Map.groupBy(results, (result) => (isEmptyLockFile(result) ? 'empty' : result.status))
   const counts = [...groups].map(([status, { length }]) => `${length} ${status}`)
   const files = pluralize(results.length, 'lock file')
-  await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ') || 'nothing to do'}\n`)
+  await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ') || 'nothing to do'}`)
 }

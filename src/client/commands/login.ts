@@ -30,9 +30,9 @@ export function defineLoginCommand(command: Command): void {
     .action(async (text: string | undefined, options: MirrorCaCliOptions & { browser: boolean }) => {
       const url = readUrl(text)
       const { user, identity, file, refreshToken, expiresAt } = await logIn(url, { ...options, notify: printNotice })
-      await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)
-      await print(`Your account matches the identity ${identity}, which decides what you can use.\n`)
-      await print('This mirror is now your default. Next: terramirror exec -- terraform init\n')
+      await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.`)
+      await print(`Your account matches the identity ${identity}, which decides what you can use.`)
+      await print('This mirror is now your default. Next: terramirror exec -- terraform init')
       if (refreshToken === undefined) {
         printNotice(
           `The provider issued no refresh token, so this login ends at ${new Date(expiresAt).toLocaleString()}.`,
@@ -49,7 +49,7 @@ export function defineLoginCommand(command: Command): void {
 export function defineLogoutCommand(command: Command): void {
   command.argument('[url]', URL_HELP).action(async (text: string | undefined) => {
     const url = readUrl(text)
-    await print((await logOut(url, printNotice)) ? `Logged out of ${url}.\n` : `You are not logged in to ${url}.\n`)
+    await print((await logOut(url, printNotice)) ? `Logged out of ${url}.` : `You are not logged in to ${url}.`)
     const remaining = await findTerraformCredentials(url).catch(() => undefined)
     if (remaining === undefined) return
     printNotice(

@@ -1,6 +1,6 @@
 import { styleText } from 'node:util'
 import { CommandError } from '../command-error.ts'
-import { sanitizeForTerminal } from './sanitize.ts'
+import { formatTerminalJson, formatTerminalLines, type TerminalLines } from './sanitize.ts'
 
 const NOTICE_AFTER_MS = 5_000
 
@@ -13,22 +13,21 @@ const STYLES = [
 ] as const
 
 /**
- * Writes text to standard output and waits for the write to finish.
+ * Writes lines to standard output and waits for the write to finish.
  * @throws CommandError with exit code 0 if the pipe was closed (`| head`), or 1 for any other write error
  */
-export function print(text: string): Promise<void> {
-  return printRaw(colorize(sanitizeForTerminal(text)))
+export function print(lines: TerminalLines): Promise<void> {
+  return printRaw(colorize(formatTerminalLines(lines)))
 }
 
 /** Writes a value to standard output as one line of JSON. Waits and throws like {@link print}. */
 export function printJson(value: unknown): Promise<void> {
-  return printRaw(`${JSON.stringify(value)}\n`)
+  return printRaw(`${formatTerminalJson(value)}\n`)
 }
 
 /** Prints a message for people on standard error; each line begins with the program's name. */
-export function printNotice(text: string): void {
-  const lines = sanitizeForTerminal(text).split('\n')
-  process.stderr.write(lines.map((line) => `terramirror: ${line}\n`).join(''))
+export function printNotice(lines: TerminalLines): void {
+  process.stderr.write(formatTerminalLines(lines, 'terramirror: '))
 }
 
 /** Writes text that is already safe to display. Waits and throws like {@link print}. */

@@ -1,3 +1,5 @@
+import { toOneLine } from '../../base/one-line.ts'
+
 export interface TextTableColumn<Row> {
   readonly title: string
   /** For numbers. */
@@ -16,10 +18,10 @@ export class TextTable<Row> {
     this.#widths = columns.map(({ title }) => title.length)
   }
 
-  /** Formats these rows, with the header before the table's first row. Returns an empty string for no rows. */
-  format(rows: readonly Row[]): string {
-    if (rows.length === 0) return ''
-    const lines = rows.map((row) => this.#columns.map(({ cell }) => cell(row).replaceAll('\n', ' ')))
+  /** Formats these rows, with the header before the table's first row. Returns no lines for no rows. */
+  format(rows: readonly Row[]): string[] {
+    if (rows.length === 0) return []
+    const lines = rows.map((row) => this.#columns.map(({ cell }) => toOneLine(cell(row))))
     for (const cells of lines) {
       for (const [index, cell] of cells.entries()) {
         this.#widths[index] = Math.max(this.#widths[index] ?? 0, countCodePoints(cell))
@@ -27,7 +29,7 @@ export class TextTable<Row> {
     }
     if (!this.#hasTitles) lines.unshift(this.#columns.map(({ title }) => title))
     this.#hasTitles = true
-    return lines.map((cells) => `${this.#formatLine(cells)}\n`).join('')
+    return lines.map((cells) => this.#formatLine(cells))
   }
 
   #formatLine(cells: readonly string[]): string {

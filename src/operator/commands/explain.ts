@@ -11,6 +11,9 @@ interface Options extends AdminCommandOptions {
   readonly policy?: string
 }
 
+/** `names` lists the platforms or other parts that share the finding. */
+type MergedFinding = ExplainFinding & { readonly names?: string }
+
 const NOTES = `
 The origin is not contacted. In the output, "-" marks something absent, and "!" a problem.`
 
@@ -47,16 +50,16 @@ function parseAddressAndVersion(args: readonly string[]): { address: string; ver
   return { address: formatItemArgument(address), version }
 }
 
-function formatExplanation({ address, version, summary, findings: all }: ExplainResult): string {
+function formatExplanation({ address, version, summary, findings: all }: ExplainResult): string[] {
   const findings = mergeDuplicates(all)
   const width = Math.max(0, ...findings.map(({ about }) => about.length))
   const name = version === null ? address : `${address} ${version}`
   const lines = findings.flatMap((finding) => formatFinding(finding, width))
-  return `${[name, summary, ...(lines.length === 0 ? [] : ['', ...lines])].join('\n')}\n`
+  return [name, summary, ...(lines.length === 0 ? [] : ['', ...lines])]
 }
 
 /** Merges findings that are identical for several platforms, and shows each authentication only once. */
-function mergeDuplicates(findings: readonly ExplainFinding[]): ExplainFinding[] {
+function mergeDuplicates(findings: readonly ExplainFinding[]): MergedFinding[] {
   const groups = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
     [part === undefined || part.kind === 'ref' ? about : part.kind, verdict, text, code].join(' '),
   )
@@ -68,26 +71,25 @@ function mergeDuplicates(findings: readonly ExplainFinding[]): ExplainFinding[] 
     const isNew = proof !== undefined && !seen.has(proof)
     if (proof !== undefined) seen.add(proof)
     const names = [first, ...others].map(({ part }) => part?.name).join(', ')
-    const joined = first.part && others.length > 0 && { about: `${first.part.kind}s`, text: `${first.text}\n${names}` }
+    const joined = first.part && others.length > 0 && { about: `${first.part.kind}s`, names }
     return [{ ...finding, ...joined, ...(isNew ? { authentication } : {}) }]
   })
 }
 
 /** A status marker, the subject and the text, with the authentication and other details below. */
-function formatFinding(finding: ExplainFinding, width: number): string[] {
-  const { about, verdict, text, code, upstreamUrl, at, authentication } = finding
+function formatFinding(finding: MergedFinding, width: number): string[] {
+  const { about, verdict, text, code, upstreamUrl, at, authentication, names } = finding
   const mark = getStatusMarker(finding)
-  const [first = '', ...more] = text.split('\n')
   const verdictText = verdict === 'ok' ? '' : `${verdict}: `
   const details = [
-    ...more,
+    ...(names === undefined ? [] : [names]),
     ...(authentication === undefined ? [] : [`authenticated ${describeVerificationMethod(authentication)}`]),
     ...(upstreamUrl === undefined ? [] : [upstreamUrl]),
     ...(at === undefined ? [] : [`at ${at}`]),
   ]
   const margin = ' '.repeat(width + 6)
   return [
-    `${mark}  ${about.padEnd(width)}  ${verdictText}${first}${code === undefined ? '' : ` (${code})`}`,
+    `${mark}  ${about.padEnd(width)}  ${verdictText}${text}${code === undefined ? '' : ` (${code})`}`,
     ...details.map((line) => `${margin}${line}`),
   ]
 }

@@ -43,8 +43,8 @@ async function* withFailingRepositories<Page extends { items: readonly OriginSta
   for await (const page of pages) {
     yield page
     for (const { host, failingRepositories: { count = 0, items = [] } = {} } of page.items) {
-      const lines = items.map(({ name, ...lastError }) => `  ${name}, ${formatError({ lastError })}\n`)
-      if (count > 0) await print(`\n${host} has ${pluralize(count, 'failing repository')}:\n${lines.join('')}`)
+      const lines = items.map(({ name, ...lastError }) => `  ${name}, ${formatError({ lastError })}`)
+      if (count > 0) await print(['', `${host} has ${pluralize(count, 'failing repository')}:`, ...lines])
     }
   }
 }

@@ -73,7 +73,7 @@ async function setPins(
   const client = await createAdminClient(command, options)
   for (const item of items) await checkRepositoryArgument(client, [item])
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
-  await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
+  await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}`))
   warnIfOnlyAdded(set)
   printDroppedPins(set)
   if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')

@@ -31,13 +31,13 @@ export async function purgeUnpinned(
 ): Promise<void> {
   const plan = await send(client, { ...filters, dryRun: true })
   const { items = [], removed: names } = plan
-  const table = items.length === 0 ? '' : new TextTable(columns).format(items)
+  const table = new TextTable(columns).format(items)
   const amount = `${pluralize(names.length, 'item')}, ${prettyBytes(plan.bytes)}`
   for (const warning of plan.warnings) printNotice(warning)
-  if (dryRun) return await (json ? printJson(plan) : print(`${table}would remove ${amount}; ${formatKept(plan)}\n`))
+  if (dryRun) return await (json ? printJson(plan) : print([...table, `would remove ${amount}; ${formatKept(plan)}`]))
   if (!yes && names.length > 0) {
     // Use standard error, so that the list appears next to the prompt even if the output is redirected.
-    printNotice(`these items are not pinned:\n${table.trimEnd()}`)
+    printNotice(['these items are not pinned:', ...table])
     if (!(await promptForConfirmation(client.name, `Remove ${amount}? A sealed mirror cannot fetch them again.`)))
       throw new CommandError('nothing was removed')
   }
@@ -51,12 +51,12 @@ export async function purgeUnpinned(
     result.removed.push(...part.removed)
     result.pinned.push(...part.pinned)
     result.bytes += part.bytes
-    if (!json) await print(part.removed.map((name) => `removed  ${name}\n`).join(''))
+    if (!json) await print(part.removed.map((name) => `removed  ${name}`))
   }
   const skipped = names.length - result.removed.length
   if (skipped > 0) printNotice(`skipped ${pluralize(skipped, 'item')} that someone pinned, used or removed meanwhile`)
   const summary = `${result.removed.length} removed, ${prettyBytes(result.bytes)} freed`
-  await (json ? printJson(result) : print(`${summary}; ${formatKept(result)}\n`))
+  await (json ? printJson(result) : print(`${summary}; ${formatKept(result)}`))
 }
 
 function formatKept({ pinned }: PurgeUnpinnedResult): string {

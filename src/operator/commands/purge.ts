@@ -176,12 +176,11 @@ function toApiPath({ kind, path, version, platform }: ItemArgument, origin: stri
   return [API_PATH_SEGMENT_BY_KIND[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
 }
 
-function formatResult({ removed, pinned, bytes }: PurgeResult): string {
+function formatResult({ removed, pinned, bytes }: PurgeResult): string[] {
   const kept = `; ${pinned.length} kept, because ${pinned.length === 1 ? 'it is' : 'they are'} pinned`
-  const lines = [
+  return [
     ...removed.map((name) => `removed  ${name}`),
     ...pinned.map((name) => `pinned   ${name}`),
     `${removed.length} removed, ${prettyBytes(bytes)} freed${pinned.length === 0 ? '' : kept}`,
   ]
-  return `${lines.join('\n')}\n`
 }

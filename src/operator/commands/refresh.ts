@@ -76,7 +76,7 @@ function parseAddressAndVersion(args: readonly string[]): { address: string; ver
   return { address: formatItemArgument(item), version }
 }
 
-function formatResult(result: RefreshResult): string {
+function formatResult(result: RefreshResult): string[] {
   const { address, version, outcome, added, changes, updatedRefs = [], frozenTags = [] } = result
   const name = version === null ? address : `${address} ${version}`
   const [before, after] = outcome === 'replaced' ? ['was:', 'is:'] : ['cached:', 'offered:']
@@ -108,7 +108,7 @@ function formatResult(result: RefreshResult): string {
     lines.push(
       `Release tags do not follow their origin. To accept a change: terramirror refresh ${address} TAG --accept`,
     )
-  return `${lines.join('\n')}\n`
+  return lines
 }
 
 function summarize(result: RefreshResult): string {

@@ -55,7 +55,7 @@ async function show(
     throw new CommandError(`nothing is cached for ${formatItemArgument(item)}; terramirror explain has the details`)
   }
   if (options.json) return printJson({ items: items.map(toItemJsonRow), next: null })
-  await print(items.map(formatItem).join('\n'))
+  await print(items.flatMap((each) => ['', ...formatItem(each)]).slice(1))
 }
 
 async function showRepository(
@@ -70,7 +70,7 @@ async function showRepository(
   await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
 }
 
-function formatRepository(repository: CachedRepository): string {
+function formatRepository(repository: CachedRepository): string[] {
   const { item, size, releaseTags, movedTags } = repository
   const moves = movedTags.map(
     ({ tag, cached, offered }) => `${tag}: ${cached ?? 'nothing'} is cached, ${offered ?? 'nothing'} is offered`,
@@ -84,12 +84,12 @@ function formatRepository(repository: CachedRepository): string {
   ])
 }
 
-function formatItem(item: CachedPackage | CachedModule | UncachedInHouseItem): string {
+function formatItem(item: CachedPackage | CachedModule | UncachedInHouseItem): string[] {
   if (item.cachedAt === null) return formatUncached(item)
   return 'platform' in item ? formatPackage(item) : formatModule(item)
 }
 
-function formatPackage(cached: CachedPackage): string {
+function formatPackage(cached: CachedPackage): string[] {
   return formatTerminalLabeledValues([
     ['item', cached.item],
     ['file', `${cached.filename}, ${prettyBytes(cached.size)} (${cached.size} bytes)`],
@@ -101,7 +101,7 @@ function formatPackage(cached: CachedPackage): string {
   ])
 }
 
-function formatModule(cached: CachedModule): string {
+function formatModule(cached: CachedModule): string[] {
   const { calls } = cached
   const name = ({ source, version }: { source: string; version: string | null }) =>
     version === null ? source : `${source} ${version}`
@@ -118,7 +118,7 @@ function formatModule(cached: CachedModule): string {
   ])
 }
 
-function formatUncached({ item, size, publishedAt, pins }: UncachedInHouseItem): string {
+function formatUncached({ item, size, publishedAt, pins }: UncachedInHouseItem): string[] {
   return formatTerminalLabeledValues([
     ['item', item],
     ['size', `${prettyBytes(size)} (${size} bytes)`],

@@ -5,7 +5,7 @@ import { CommandError, cliUsageError } from '../../command-line/command-error.ts
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { formatTerminalLabeledValues } from '../../command-line/terminal/labeled-values.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { sanitizeForTerminal } from '../../command-line/terminal/sanitize.ts'
+import { formatTerminalLines } from '../../command-line/terminal/sanitize.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -54,7 +54,7 @@ async function unpublish(command: Command, args: readonly string[], options: Opt
   const preview = await client.request({ ...request, query, schema: UnpublishPreview })
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
   if (!json) await print(formatPreview(preview))
-  else if (!yes) process.stderr.write(sanitizeForTerminal(formatPreview(preview)))
+  else if (!yes) process.stderr.write(formatTerminalLines(formatPreview(preview)))
   if (forget && preview.unpublishedAt === null) printNotice(EARLY_FORGET_WARNING)
   const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
   const question = `Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`
@@ -81,7 +81,7 @@ function parseArguments(args: readonly string[]): { address: string; version: st
   return { address: formatItemArgument(item), version: version.replace(/^v(?=\d)/, '') }
 }
 
-function formatPreview(preview: UnpublishPreview): string {
+function formatPreview(preview: UnpublishPreview): string[] {
   const { address, version, unpublishedAt, copies, pins, fetches, recording, coverage } = preview
   const callers = fetches.map(
     ({ caller, project, lastFetchedAt }) =>
@@ -98,13 +98,13 @@ function formatPreview(preview: UnpublishPreview): string {
   ])
 }
 
-function formatResult({ address, version, removed, remaining, forgotten }: UnpublishResult): string {
+function formatResult({ address, version, removed, remaining, forgotten }: UnpublishResult): string[] {
   const number = forgotten ? '; its number can be used again' : ''
   const rest = remaining.length === 0 ? number : `, but ${remaining.length === 1 ? 'a copy remains' : 'copies remain'}`
-  const lines = [
+  return [
+    '',
     ...removed.map((place) => `removed  ${place}`),
     ...remaining.map(({ place, reason }) => `remains  ${place}: ${reason}`),
     `Unpublished ${address} ${version}${rest}`,
   ]
-  return `\n${lines.join('\n')}\n`
 }

@@ -35,7 +35,7 @@ export function defineWantedCommand(command: Command): void {
       const lines = list.items.map(({ line }) => line)
       if (options.json) await printJson(list)
       else if (lines.length === 0) printNotice('the wanted list is empty')
-      else await print(lines.map((line) => `${line}\n`).join(''))
+      else await print(lines)
       if (options.clear || dismissed.length > 0)
         await client.request({ method: 'DELETE', path: ['wanted'], body: { lines }, schema: z.unknown() })
     },

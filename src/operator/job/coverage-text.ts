@@ -17,13 +17,13 @@ interface CoverageTextOptions {
 }
 
 /** Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. */
-export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: CoverageTextOptions = {}): string {
-  if (coverage === undefined) return ''
+export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: CoverageTextOptions = {}): string[] {
+  if (coverage === undefined) return []
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [], withoutRefCount = 0 } = coverage
-  if (rootCount + notCoveredCount + warnings.length + withoutRefCount === 0) return ''
+  if (rootCount + notCoveredCount + warnings.length + withoutRefCount === 0) return []
   const { fullListCommand } = options
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
-  const lines = [
+  return [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
     ...Array.from(
       Map.groupBy(shownRoots, ({ clients }) => clients.toSorted().join(' and ')),
@@ -36,20 +36,19 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: 
     ...formatGaps(warnings, warnings.length, options),
     ...formatNotes(coverage, fullListCommand),
   ]
-  return `${lines.join('\n')}\n`
 }
 
 /** Names the options with which a failed warm would accept less, as far as they would help. */
 export function describeWaysToSucceed(
   failure: WarmFailureKind | 'unfinished' | undefined,
   coverage: WarmCoverage | undefined,
-): string {
-  if (failure === undefined || failure === 'unfinished' || coverage === undefined) return ''
+): string[] {
+  if (failure === undefined || failure === 'unfinished' || coverage === undefined) return []
   const root = findRootToExclude(coverage)
   return [
-    root === undefined ? '' : `To skip a root, exclude it, as in --exclude ${shellQuote(`./${root}`)}\n`,
-    failure === 'coverage' ? 'To accept a partial result, add --no-strict. A pin set then only grows.\n' : '',
-  ].join('')
+    ...(root === undefined ? [] : [`To skip a root, exclude it, as in --exclude ${shellQuote(`./${root}`)}`]),
+    ...(failure === 'coverage' ? ['To accept a partial result, add --no-strict. A pin set then only grows.'] : []),
+  ]
 }
 
 /** The innermost root of the first gap that is in one, unless excluding it would leave no root. */
@@ -70,7 +69,7 @@ function formatGaps(
   const shown = fullListCommand === undefined ? groups : limitCauses(groups)
   return [
     ...shown.flatMap(([{ file, line, reason, remedy }, ...others]) => [
-      `  ${formatLocation(file, line)}${reason.replaceAll('\n', ' ')}`,
+      `  ${formatLocation(file, line)}${reason}`,
       `    ${remedy}`,
       ...formatSameCause(others.map(nameGap), fullListCommand),
     ]),

@@ -40,7 +40,7 @@ export class JobProgressBars implements JobProgressDisplay {
   }
 
   printMessage(text: string): void {
-    for (const line of sanitizeForTerminal(text).split('\n')) this.#bars.log(`${line}${CLEAR_REST_OF_LINE}\n`)
+    this.#bars.log(`${sanitizeForTerminal(text)}${CLEAR_REST_OF_LINE}\n`)
     this.#bars.update()
   }
 

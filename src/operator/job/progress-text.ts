@@ -54,6 +54,6 @@ export function formatJobItemResult(
   { item, outcome, reason, code }: Omit<JobItem, 'bytes'>,
 ): string {
   const what = outcome === null ? 'not decided' : OUTCOME_LABELS[kind][outcome]
-  const why = reason === undefined ? '' : `: ${reason.replaceAll('\n', ' ')}`
+  const why = reason === undefined ? '' : `: ${reason}`
   return `${item}: ${what}${why}${code === undefined ? '' : ` (${code})`}`
 }

@@ -16,14 +16,14 @@ import type { FinishedJob } from './watch.ts'
  */
 export async function printJobResult(
   finished: FinishedJob,
-  { json, details = '' }: { readonly json: boolean; readonly details?: string },
+  { json, details = [] }: { readonly json: boolean; readonly details?: readonly string[] },
 ): Promise<ExitCode> {
   const { job, failedItems, isInterrupted } = finished
   const coverage = formatWarmCoverage(job.coverage, { fullListCommand: `terramirror jobs show ${job.id}` })
   const advice = describeWaysToSucceed(findJobFailure(job), job.coverage)
   await (json
     ? printJson({ ...job, items: failedItems, next: null })
-    : print(formatResult(finished) + details + coverage + advice))
+    : print([...formatResult(finished), ...details, ...coverage, ...advice]))
   return isInterrupted ? 130 : getJobExitCode(job)
 }
 
@@ -31,17 +31,16 @@ export function getJobExitCode(job: Job): ExitCode {
   return findJobFailure(job) === undefined ? 0 : 1
 }
 
-function formatResult({ job, failedItems }: FinishedJob): string {
+function formatResult({ job, failedItems }: FinishedJob): string[] {
   const { kind, state, reason, progress, startedAt, finishedAt } = job
   const seconds = (Date.parse(finishedAt ?? '') - Date.parse(startedAt ?? '')) / 1000
   const span = Number.isNaN(seconds) ? '' : ` in ${formatSeconds(seconds)}`
   const isFailedWarm = kind === 'warm' && state === 'done' && findJobFailure(job) !== undefined
-  const lines = [
+  return [
     `${kind} ${isFailedWarm ? 'failed' : state}${span}: ${formatOutcomeCounts(job)}; ${prettyBytes(progress.bytes)}`,
     ...(reason === undefined ? [] : [reason]),
     ...formatFailedItems(job, failedItems),
   ]
-  return `${lines.join('\n')}\n`
 }
 
 /** Leaves out what is listed as not covered or as a warning, with the file that needs it. */
@@ -68,6 +67,6 @@ function formatFailedItems({ id, kind, coverage }: Job, items: readonly JobItem[
  */
 export async function printDetachedJob(job: Job, { json }: { readonly json: boolean }): Promise<void> {
   if (json) return printJson(job)
-  await print(`${job.id}\n`)
+  await print(job.id)
   printNotice(`the job runs in the background: terramirror jobs watch ${job.id}`)
 }

@@ -69,7 +69,7 @@ export function warnOfChangedReleases(
     ]
     if (lines.length === 0) return
     if (changed.length > 0 && !strict) lines.push(`a release has changed. ${CHANGED_RELEASE_REMEDIES}`)
-    printNotice(lines.join('\n'))
+    printNotice(lines)
     for (const line of lines) warnings.push(line)
     if (changed.length > 0 && strict)
       throw new CommandError(

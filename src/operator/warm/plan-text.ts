@@ -13,9 +13,14 @@ const COLUMNS: readonly TextTableColumn<WarmDryRunItem>[] = [
 ]
 
 /** Formats the result of a dry run: a row for each item, the totals, and what is not covered. */
-export function formatWarmPlan(plan: WarmDryRunResponse, failure: WarmFailureKind | undefined): string {
+export function formatWarmPlan(plan: WarmDryRunResponse, failure: WarmFailureKind | undefined): string[] {
   const table = new TextTable(COLUMNS).format(shortenRepeatedReasons(plan.items))
-  return table + formatTotals(plan) + formatWarmCoverage(plan.coverage) + describeWaysToSucceed(failure, plan.coverage)
+  return [
+    ...table,
+    formatTotals(plan),
+    ...formatWarmCoverage(plan.coverage),
+    ...describeWaysToSucceed(failure, plan.coverage),
+  ]
 }
 
 function shortenRepeatedReasons(items: readonly WarmDryRunItem[]): WarmDryRunItem[] {
@@ -33,5 +38,5 @@ function formatTotals(plan: WarmDryRunResponse): string {
   const sizes = [bytes > 0 ? prettyBytes(bytes) : '', unknownSizes > 0 ? `${unknownSizes} of unknown size` : '']
   const size = sizes.filter(Boolean).join(' and ')
   const sum = `to fetch: ${count('fetch')}${size === '' ? '' : ` (${size})`}, already cached: ${count('held')}`
-  return `${sum}${unavailable === 0 ? '' : `, unavailable: ${unavailable}`}\n`
+  return `${sum}${unavailable === 0 ? '' : `, unavailable: ${unavailable}`}`
 }

@@ -15,6 +15,7 @@ import {
   SIGNED_IMPORT_TIMEOUT_MS,
 } from '../../admin-api/transfer.ts'
 import { MirrorError, toError } from '../../base/errors.ts'
+import { toOneLine } from '../../base/one-line.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
@@ -171,7 +172,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
 function formatWarnings(warnings: readonly string[]): string {
   let text = ''
   for (const [index, warning] of warnings.entries()) {
-    const line = encodeURI(`${warning.toWellFormed()}\n`)
+    const line = encodeURI(`${toOneLine(warning).toWellFormed()}\n`)
     if (text.length + line.length <= MAX_WARNING_LENGTH) text += line
     else return text + encodeURI(`the log of the mirror has ${warnings.length - index} more warnings about this export`)
   }

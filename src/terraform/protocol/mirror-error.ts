@@ -1,4 +1,5 @@
 import { parseJsonObject } from '../../base/json.ts'
+import { toOneLine } from '../../base/one-line.ts'
 
 /**
  * Starts the plain text of an error response for git. Git passes on nothing but that text, so sidecars and commands
@@ -20,5 +21,5 @@ export function parseMirrorErrorBody(body: Buffer): MirrorErrorBody | undefined 
   if (firstLine.startsWith(GIT_ERROR_PREFIX)) return { code: undefined, text: firstLine.slice(GIT_ERROR_PREFIX.length) }
   const { code, subcode, error, request_id: id } = parseJsonObject(body) ?? {}
   if (!id || typeof code !== 'string' || typeof error !== 'string') return undefined
-  return { code, ...(typeof subcode === 'string' && { subcode }), text: error }
+  return { code, ...(typeof subcode === 'string' && { subcode }), text: toOneLine(error) }
 }
