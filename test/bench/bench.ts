@@ -14,6 +14,7 @@ import { measureLargeInventory } from './large-inventory.ts'
 import { measureLatencyDuringDownloads } from './latency-during-downloads.ts'
 import { measureMemoryWithManyClients } from './many-clients-memory.ts'
 import { measureManyRootModules } from './many-roots.ts'
+import { measureManyTerragruntUnits } from './many-units.ts'
 import { measureMemory } from './memory.ts'
 import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-throughput.ts'
 import { measureNewSidecar } from './new-sidecar.ts'
@@ -68,6 +69,7 @@ const SECTIONS: Readonly<
   memory: { tools: [], measure: measureMemory },
   stock: { tools: [], measure: measureLargeInventory },
   growth: { tools: [], measure: measureJobsAsCacheGrows },
+  units: { tools: [], measure: measureManyTerragruntUnits },
   token: { tools: ['wrk', 'taskset'], measure: measureTokenAuthOverhead },
   clients: { tools: [], measure: measureMemoryWithManyClients },
   morning: { tools: ['taskset', 'git', 'fcgiwrap'], measure: measureConcurrentInits },
