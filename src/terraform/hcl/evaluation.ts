@@ -7,6 +7,7 @@ import {
   sortedHclObjectMembers,
 } from './functions.ts'
 import { type CompoundExpression, type ForExpression, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { SparseHclObject } from './sparse-object.ts'
 import {
   asHclBoolean,
   asHclList,
@@ -66,10 +67,10 @@ export function evaluateExpression(expression: HclExpression, scope: HclEvaluati
 
 /** An object whose members are these expressions. `scope` is called on first use, so it may contain the object. */
 export function createLazyHclObject(
-  members: Iterable<readonly [string, { readonly value: HclExpression }]>,
+  members: ReadonlyMap<string, { readonly value: HclExpression }>,
   scope: () => HclEvaluationScope,
 ): HclObjectValue {
-  return new Map(Array.from(members, ([name, { value }]) => [name, lazyMember(value, scope)]))
+  return new SparseHclObject(members, ({ value }) => lazyMember(value, scope))
 }
 
 /**

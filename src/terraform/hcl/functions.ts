@@ -1,7 +1,6 @@
-import { createRequire } from 'node:module'
 import { posix } from 'node:path'
-import { tryOrUndefined } from '../../base/errors.ts'
-import { spendHclEvaluationSteps, VALUES_PER_STEP, withHclEvaluationBudget } from './evaluation-budget.ts'
+import { createHclDecodeFunctions } from './decode-functions.ts'
+import { withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
 import {
@@ -16,22 +15,10 @@ import {
   type HclObjectValue,
   type HclValue,
   isHclObject,
-  jsonToHclValue,
-  lazyHclValue,
 } from './value.ts'
 
 /** Functions by name. They throw `HclNotConstantError`. */
 export type HclFunctionTable = Readonly<Record<string, (...args: (HclValue | undefined)[]) => HclValue>>
-
-/** Evaluation is synchronous, so it cannot wait for `import()`. */
-const yamlParser = lazyHclValue((): typeof import('./yaml-parser.ts') =>
-  createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './yaml-parser.ts' : './yaml-parser.js'),
-)
-
-/** The YAML parser blocks the process for about a second a megabyte. */
-const MAX_YAML_LENGTH = 131_072
-const YAML_REMEDY =
-  'Correct the YAML. If init accepts it, rewrite what a YAML linter rejects, or skip the root with --exclude.'
 
 /** Clients have the same limit. */
 const MAX_RANGE_LENGTH = 1_024
@@ -54,7 +41,6 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   format,
   join: (separator, ...lists) =>
     joinHclStringsWithinLimit(lists.flatMap(asHclList).map(asHclString), asHclString(separator)),
-  jsondecode: (text) => decodeJson(asHclString(text)),
   jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asHclObject(object).keys()].sort(),
   length,
@@ -91,7 +77,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
   trimsuffix: (text, suffix) => trimAffix(asHclString(text), asHclString(suffix), 'end'),
   upper: (text) => asHclString(text).toUpperCase(),
   values: (object) => sortedHclObjectMembers(asHclObject(object)).map(([, member]) => member()),
-  yamldecode: (text) => decodeYaml(asHclString(text)),
+  ...createHclDecodeFunctions(),
 }
 
 /**
@@ -202,27 +188,6 @@ function toSet(list: readonly HclValue[]): readonly HclValue[] {
 function trimAffix(text: string, part: string, side: 'start' | 'end'): string {
   if (side === 'start') return text.startsWith(part) ? text.slice(part.length) : text
   return text.endsWith(part) ? text.slice(0, text.length - part.length) : text
-}
-
-function decodeYaml(text: string): HclValue {
-  if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
-  const { parseYaml } = yamlParser()
-  // A few lines of aliases can describe billions of values.
-  const onCopy = (size: number) => spendHclEvaluationSteps(size / VALUES_PER_STEP)
-  let data: unknown
-  try {
-    data = parseYaml(text, onCopy)
-  } catch (error) {
-    if (error instanceof HclNotConstantError) throw error
-    // Clients have another parser, which may accept the text, so `try` must not hide this.
-    throw new HclNotConstantError('yamldecode() cannot parse its text', YAML_REMEDY)
-  }
-  return data === undefined ? fail('the YAML text has no document, or several') : jsonToHclValue(data)
-}
-
-function decodeJson(text: string): HclValue {
-  const data: unknown = tryOrUndefined(() => JSON.parse(text))
-  return data === undefined ? fail('the JSON text is invalid') : jsonToHclValue(data)
 }
 
 function fail(reason: string): never {

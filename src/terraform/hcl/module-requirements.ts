@@ -352,10 +352,7 @@ async function mergeFiles(
   const files = selectTerraformOrTofuFiles(names, 'module', scan.client)
   for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
     const file = joinSourceTreePath(path, name)
-    const parse = () =>
-      tree.memoize(`declarations ${file}`, () =>
-        tree.retain(readFileDeclarations(tree.parse(file, TF_JSON_BLOCK_SCHEMA))),
-      )
+    const parse = () => tree.parseOnce('declarations', file, TF_JSON_BLOCK_SCHEMA, readFileDeclarations)
     if (isOverrideFile(name)) merger.override(file, parse)
     else merger.add(file, parse)
     await yieldToEventLoop(scan)

@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import type { ModuleConfiguration } from './configuration.ts'
+import { createHclDecodeFunctions } from './decode-functions.ts'
 import {
   createLazyHclObject,
   EMPTY_EVALUATION_SCOPE,
@@ -68,10 +69,11 @@ export function createHclModuleScope(
   return scope
 }
 
-/** `file` and `fileexists`, with paths relative to a directory. */
+/** `file` and `fileexists`, with paths relative to a directory, and the functions that decode what they read. */
 export function createHclFileFunctions({ tree, path: directory }: SourceDirectory): HclFunctionTable {
   const resolve = (path: HclValue | undefined) => tree.resolve(directory, asHclString(path))
   return {
+    ...createHclDecodeFunctions(tree.parsedTexts),
     file(path) {
       const text = tree.files.read(resolve(path))
       if (text !== undefined) return text

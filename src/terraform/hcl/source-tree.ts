@@ -4,6 +4,7 @@ import { HclFileError } from './hcl-file-error.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import type { InitEnvironment } from './init-environment.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
+import { type ParsedText, ParsedTextCache } from './parsed-text-cache.ts'
 import { syntaxMemoryUsageListener } from './syntax-memory-usage.ts'
 import type { HclObjectValue } from './value.ts'
 
@@ -63,11 +64,14 @@ const MAX_RETAINED_NODES = 1_500_000
 /** Source files, and what was parsed from them. */
 export class SourceTree {
   readonly files: SourceFileSystem
+  readonly parsedTexts: ParsedTextCache
   readonly #parsed = new Map<string, unknown>()
   #retainedNodes = 0
 
-  constructor(files: SourceFileSystem) {
+  /** A tree that shows the files of `base` in another way, such as the copy of a unit, shares its parsed texts. */
+  constructor(files: SourceFileSystem, base?: SourceTree) {
     this.files = files
+    this.parsedTexts = base?.parsedTexts ?? new ParsedTextCache()
   }
 
   /** Computes something from the files once. A key must always stand for the same type. */
@@ -77,28 +81,53 @@ export class SourceTree {
   }
 
   /**
-   * Counts syntax that stays in memory with this tree, and returns it.
-   * @throws HclFileMissingOrTooLargeError if it does not fit
-   */
-  retain<T extends object>(syntax: T): T {
-    const nodes = this.#retainedNodes + countNodes(syntax)
-    if (nodes > MAX_RETAINED_NODES)
-      throw new HclFileMissingOrTooLargeError('too many expressions to keep in memory with those of the other files')
-    syntaxMemoryUsageListener.getStore()?.(nodes - this.#retainedNodes)
-    this.#retainedNodes = nodes
-    return syntax
-  }
-
-  /**
    * Parses a file in the syntax that its name implies.
    * @throws HclFileError
    */
   parse(path: string, schema: HclJsonBlockSchema): HclBody {
-    const syntax = this.files.syntax?.(path)
-    if (syntax !== undefined) return syntax
+    return this.files.syntax?.(path) ?? parseHclOrJson(path, this.#read(path), schema)
+  }
+
+  /**
+   * Like `parse`, but keeps what `select` takes from the syntax. Files with the same text share the result, so it must
+   * not depend on the path. A `kind` must always stand for the same `schema` and `select`.
+   * @throws HclFileError, also if the result does not fit in memory with those of the other files
+   */
+  parseOnce<T extends object>(kind: string, path: string, schema: HclJsonBlockSchema, select: (body: HclBody) => T): T {
+    return this.memoize(`${kind} ${path}`, () => {
+      const generated = this.files.syntax?.(path)
+      if (generated !== undefined) return this.#retain(select(generated)).value
+      const text = this.#read(path)
+      const kindAndSyntax = path.endsWith('.json') ? `${kind} in JSON` : kind
+      const shared = this.parsedTexts.get<T>(kindAndSyntax, text)
+      if (shared !== undefined) {
+        // Otherwise, whether a file fits would depend on what other units have read.
+        this.#countRetainedNodes(shared.nodes)
+        return shared.value
+      }
+      const parsed = this.#retain(select(parseHclOrJson(path, text, schema)))
+      this.parsedTexts.set(kindAndSyntax, text, parsed)
+      return parsed.value
+    })
+  }
+
+  #read(path: string): string {
     const text = this.files.read(path)
     if (text === undefined) throw new HclFileMissingOrTooLargeError('the file is missing, or larger than 1 MB')
-    return parseHclOrJson(path, text, schema)
+    return text
+  }
+
+  #retain<T extends object>(value: T): ParsedText<T> {
+    const nodes = countNodes(value)
+    this.#countRetainedNodes(nodes)
+    syntaxMemoryUsageListener.getStore()?.(nodes)
+    return { value, nodes }
+  }
+
+  #countRetainedNodes(nodes: number): void {
+    if (this.#retainedNodes + nodes > MAX_RETAINED_NODES)
+      throw new HclFileMissingOrTooLargeError('too many expressions to keep in memory with those of the other files')
+    this.#retainedNodes += nodes
   }
 
   describe(path: string): string {
@@ -126,7 +155,7 @@ export class SourceTree {
         const { tree, path } = route(outer)
         return use(tree, path)
       }
-    return new SourceTree({
+    const mounted: SourceFileSystem = {
       list: routed(({ files }, path) => files.list(path)),
       read: routed(({ files }, path) => files.read(path)),
       variables: routed(({ files }, path) => files.variables?.(path)),
@@ -137,7 +166,8 @@ export class SourceTree {
       isOptional: routed(({ files }, path) => files.isOptional?.(path) ?? false),
       environment: this.files.environment,
       location: this.files.location,
-    })
+    }
+    return new SourceTree(mounted, this)
   }
 }
 

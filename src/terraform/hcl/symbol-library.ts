@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import type { ModuleConfiguration } from './configuration.ts'
 import { isOverrideFile, selectTerraformOrTofuFiles } from './file-names.ts'
-import { getBlocksOfType } from './hcl-body.ts'
+import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import { createRequirementLocation, parseScannedFileOrReport, type RequirementScan } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { findUnknownBlocksWithSource } from './unknown-blocks.ts'
@@ -21,14 +21,11 @@ export async function readSymbolLibrary(
   const calls: SymbolsBlock[] = []
   for (const name of selectTerraformOrTofuFiles((await tree.files.list(path)) ?? [], 'symbols', 'tofu')) {
     const file = { tree, path: joinSourceTreePath(path, name) }
-    const parse = () => {
-      const body = tree.parse(file.path, {})
-      return tree.retain({
-        blocks: getBlocksOfType(body, 'symbols'),
-        unknown: findUnknownBlocksWithSource(body, 'symbols'),
-      })
-    }
-    const found = parseScannedFileOrReport(file, scan, () => tree.memoize(`symbols ${file.path}`, parse))
+    const select = (body: HclBody) => ({
+      blocks: getBlocksOfType(body, 'symbols'),
+      unknown: findUnknownBlocksWithSource(body, 'symbols'),
+    })
+    const found = parseScannedFileOrReport(file, scan, () => tree.parseOnce('symbols', file.path, {}, select))
     for (const block of found?.blocks ?? []) calls.push({ ...block, file: file.path })
     for (const each of found?.unknown ?? [])
       scan.requirements.problems.push({

@@ -1,3 +1,4 @@
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import { trackRunnerVariables, useRunnerVariable } from './runner-variables.ts'
 
 /** The result of an expression. */
@@ -78,7 +79,15 @@ export function createHclObject(members: Readonly<Record<string, () => HclValue>
 export function jsonToHclValue(data: unknown): HclValue {
   if (Array.isArray(data)) return data.map(jsonToHclValue)
   if (typeof data !== 'object' || data === null) return (data ?? null) as HclValue
-  return new Map(Object.entries(data).map(([name, member]) => [name, () => jsonToHclValue(member)]))
+  return new Map(Object.entries(data).map(([name, member]) => [name, () => convertMember(member)]))
+}
+
+/** The values of members that are lists or objects. Thousands of units may read the same large member. */
+const convertedMembers = new WeakMap<object, HclValue>()
+
+function convertMember(data: unknown): HclValue {
+  if (typeof data !== 'object' || data === null) return jsonToHclValue(data)
+  return getOrCompute(convertedMembers, data, () => jsonToHclValue(data))
 }
 
 /**

@@ -21,8 +21,9 @@ export class AutoLoadedTfvars {
   #items: ReadonlyMap<string, HclExpressionWithLine> | HclNotConstantError | undefined
 
   /** `names` are those of all files in the directory. */
-  static of(directory: SourceDirectory, names: readonly string[]): AutoLoadedTfvars {
-    return directory.tree.memoize(`variables ${directory.path}`, () => new AutoLoadedTfvars(directory, names))
+  static of({ tree, path }: SourceDirectory, names: readonly string[]): AutoLoadedTfvars {
+    // The tree keeps the result, which therefore must not keep the caller's object: that may refer to a whole unit.
+    return tree.memoize(`variables ${path}`, () => new AutoLoadedTfvars({ tree, path }, names))
   }
 
   private constructor(directory: SourceDirectory, names: readonly string[]) {
@@ -117,7 +118,6 @@ export class AutoLoadedTfvars {
   }
 
   #parseFile(path: string): ReadonlyMap<string, HclExpressionWithLine> {
-    const { tree } = this.#directory
-    return tree.memoize(`variable file ${path}`, () => tree.retain(tree.parse(path, {}).attributes))
+    return this.#directory.tree.parseOnce('variable file', path, {}, ({ attributes }) => attributes)
   }
 }

@@ -1,6 +1,7 @@
-// A file of its own in the bundle, which `functions.ts` loads on first use.
+// A file of its own in the bundle, which `decode-functions.ts` loads on first use.
 import {
   Composer,
+  CST,
   type Document,
   isAlias,
   isMap,
@@ -27,21 +28,71 @@ const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
   ],
 }
 
+/** The library is recursive, and very slow once the stack is full. Real files have about ten levels. */
+const MAX_DEPTH = 200
+/** The parser's stack also has the document and the current scalar. */
+const MAX_PARSER_STACK = MAX_DEPTH + 2
+
+/** The text cannot be parsed, although clients may accept it. */
+export class InvalidYamlError extends Error {}
+
+export class YamlTooDeepError extends InvalidYamlError {}
+
 /**
  * Parses YAML as `yamldecode` does, into the kinds of values that JSON has. `onCopy` gets the number of values
  * that each alias or merge repeats, and can throw to limit the work.
  * Returns undefined if the text has no document or several, which clients certainly reject.
- * @throws Error if the text cannot be parsed, although clients may accept it; any error of `onCopy`
+ * @throws InvalidYamlError, or any error of `onCopy`
  */
 export function parseYaml(text: string, onCopy: (size: number) => void): unknown {
+  const document = withoutStackTraces(() => parseOnlyDocument(text))
+  return document && new NodeConverter(onCopy).convert(document.contents)
+}
+
+/** The library creates an error for each fault, and a text can have 100,000. Their stack traces would take seconds. */
+function withoutStackTraces<T>(work: () => T): T {
+  const { stackTraceLimit } = Error
+  Error.stackTraceLimit = 0
+  try {
+    return work()
+  } finally {
+    Error.stackTraceLimit = stackTraceLimit
+  }
+}
+
+function parseOnlyDocument(text: string): Document.Parsed | undefined {
+  const documents = new Composer(OPTIONS).compose(checkKeys(parseTokens(text)))
+  const { value: first } = documents.next()
+  if (!first) return undefined
+  if (first.errors.some(isErrorInClients)) throw new InvalidYamlError('the syntax is invalid')
+  for (const other of documents) if (isDocumentInClients(other)) return undefined
+  return first
+}
+
+function* parseTokens(text: string): Generator<CST.Token> {
   const parser = new Parser()
-  const tokens = [...createLenientLexer().lex(text)].flatMap((source) => [...parser.next(source)])
-  const [document, ...others] = new Composer(OPTIONS).compose([...tokens, ...parser.end()])
-  if (document === undefined) return undefined
-  const error = document.errors.find(isErrorInClients)
-  if (error !== undefined) throw error
-  if (others.some(isDocumentInClients)) return undefined
-  return new NodeConverter(onCopy).convert(document.contents)
+  // This private method only decides which node a comment belongs to, and takes quadratic time after blank lines.
+  Reflect.set(parser, 'atIndentedComment', () => false)
+  for (const source of createLenientLexer().lex(text)) {
+    yield* parser.next(source)
+    if (parser.stack.length > MAX_PARSER_STACK)
+      throw new YamlTooDeepError(`the YAML text is nested more than ${MAX_DEPTH} levels deep`)
+  }
+  yield* parser.end()
+}
+
+/** Such a key is invalid anyway, and the library would search it for line breaks once for each key around it. */
+function* checkKeys(tokens: Iterable<CST.Token>): Generator<CST.Token> {
+  for (const token of tokens) {
+    if (token.type === 'document' && hasCollectionAsKey(token.value))
+      throw new InvalidYamlError('a key is a list or a map')
+    yield token
+  }
+}
+
+function hasCollectionAsKey(token: CST.Token | undefined): boolean {
+  if (!CST.isCollection(token)) return false
+  return token.items.some(({ key, value }) => CST.isCollection(key) || hasCollectionAsKey(value))
 }
 
 /**
@@ -103,7 +154,7 @@ class NodeConverter {
 
   #resolve(anchor: string): unknown {
     const target = this.#anchors.get(anchor)
-    if (target === undefined) throw new Error('an alias has no anchor before it')
+    if (target === undefined) throw new InvalidYamlError('an alias has no anchor before it')
     this.#onCopy(target.size)
     this.#size += target.size
     return target.value
@@ -113,7 +164,7 @@ class NodeConverter {
   #convertMap({ items }: YAMLMap): object {
     const members = items.flatMap((pair): [string, unknown][] => {
       const key = this.convert(pair.key)
-      if (typeof key === 'object') throw new Error('a key is null, a list or a map')
+      if (typeof key === 'object') throw new InvalidYamlError('a key is null, a list or a map')
       const value = this.convert(pair.value)
       return key === '<<' ? this.#listMergedMembers(value) : [[String(key), value]]
     })
@@ -124,7 +175,8 @@ class NodeConverter {
   #listMergedMembers(value: unknown): [string, unknown][] {
     const maps: unknown[] = Array.isArray(value) ? value : [value]
     return maps.flatMap((map) => {
-      if (typeof map !== 'object' || map === null || Array.isArray(map)) throw new Error('only maps can be merged')
+      if (typeof map !== 'object' || map === null || Array.isArray(map))
+        throw new InvalidYamlError('only maps can be merged')
       const members = Object.entries(map)
       this.#onCopy(members.length)
       return members

@@ -26,6 +26,17 @@ const TEXTS: Readonly<Record<string, string>> = {
   'many providers': numbered(35_000, (n) => `provider "p${n}" {\n}\n`),
 }
 
+/** YAML of almost the largest size that is parsed. */
+const YAML_TEXTS: Readonly<Record<string, string>> = {
+  'nested brackets': '['.repeat(65_000) + ']'.repeat(65_000),
+  'nested dashes': '- '.repeat(65_000),
+  'nested keys': `${'[? '.repeat(190)}${'1,'.repeat(64_000)}${']'.repeat(190)}`,
+  'a fault in each character': ']'.repeat(130_000),
+  'comments after blank lines': `a: |\n    b${'\n'.repeat(65_000)}${'  #\n'.repeat(16_000)}`,
+  'a repeated key': 'a:\n'.repeat(43_000),
+  'a long key with many aliases': `- &a ${'a'.repeat(60_000)}\n${'- *a : 1\n'.repeat(7_000)}`,
+}
+
 /** A parser that is not linear would take minutes. */
 const MAX_MS = 2_000
 
@@ -76,6 +87,11 @@ describe('malicious HCL', () => {
       expect(spent).toBeLessThan(MAX_MS)
     }
   }, 120_000)
+
+  it.each(Object.entries(YAML_TEXTS))('YAML with %s takes under 1 s of CPU time', async (_, text) => {
+    const main = 'module "a" {\n  source = length(yamldecode(file("a.yaml")))\n}\n'
+    expect(await measureCpuMs(() => scanRequirements({ 'main.tf': main, 'a.yaml': text }))).toBeLessThan(MAX_MS / 2)
+  })
 
   it('a configuration or lock file over 1 MB is rejected as too large', async () => {
     const text = '#'.repeat(1_048_577)

@@ -23,6 +23,11 @@ const TEXTS: readonly (readonly [string, string, unknown])[] = [
     { a: ['b'], c: { d: 'e\n', f: 'g' }, h: 1 },
   ],
   ['comments without a space', 'a: "b"# c\nd: [1,# e\n 2]# f', { a: 'b', d: [1, 2] }],
+  [
+    'indented comments',
+    'a: [1]\n\n  # b\nc:\n  - "d"\n     # e\n  - f: 1\n      # g\nh: 1\n  # i',
+    { a: [1], c: ['d', { f: 1 }], h: 1 },
+  ],
   ['a version directive', '%YAML 1.1\n---\na: [010, 1:30]', { a: [10, '1:30'] }],
   ['keys that are not strings', '{ 1.50: a, yes: b }', { '1.5': 'a', true: 'b' }],
   ['merges, of which the last wins', 'a: { b: 1, c: 1, <<: { b: 2, c: 2, d: 2 }, c: 3 }', { a: { b: 2, c: 3, d: 2 } }],
@@ -65,14 +70,23 @@ describe('yamldecode', () => {
     expect(listRemoteModuleCalls(needs).map((json) => JSON.parse(json))).toEqual([value])
   })
 
-  it.each<(typeof TEXTS)[number]>([...UNPARSED, ['deep nesting', '['.repeat(5_000) + ']'.repeat(5_000), []]])(
-    'reports %s as not covered, even inside try()',
-    async (_, text) => {
-      const needs = await scanYaml(text)
-      expect(needs.problems).toMatchObject([{ kind: 'unknown', remedy: expect.stringContaining('YAML') }])
-      expect(listRemoteModuleCalls(needs)).toEqual([])
-    },
-  )
+  it.each(UNPARSED)('reports %s as not covered, even inside try()', async (_, text) => {
+    const needs = await scanYaml(text)
+    expect(needs.problems).toMatchObject([{ kind: 'unknown', remedy: expect.stringContaining('YAML') }])
+    expect(listRemoteModuleCalls(needs)).toEqual([])
+  })
+
+  it.each<[string, (depth: number) => string]>([
+    ['brackets', (depth) => `${'['.repeat(depth)}1${']'.repeat(depth)}`],
+    ['braces', (depth) => `${'{a: '.repeat(depth)}1${'}'.repeat(depth)}`],
+    ['dashes', (depth) => `${'- '.repeat(depth)}1`],
+    ['indentation', (depth) => `${numbered(depth, (n) => `${' '.repeat(n)}a:`).join('\n')} 1`],
+  ])('reads 200 levels of %s, and reports deeper nesting even inside try()', async (_, nest) => {
+    expect(formatScanProblems(await scanYaml(nest(200)))).toEqual([])
+    expect((await scanYaml(nest(202))).problems).toMatchObject([
+      { kind: 'unknown', reason: expect.stringContaining('nested more than 200 levels deep') },
+    ])
+  })
 
   it.each([
     ['can(yamldecode("[1"))', []],

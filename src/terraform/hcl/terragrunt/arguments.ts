@@ -79,7 +79,7 @@ export class TerragruntInitArguments {
       for (const [index, arg] of [...args.entries()].toReversed()) {
         const flag = args[index - 1]?.replace(/^--/, '-')
         if (flag === '-var' && arg.startsWith(`${name}=`)) return type.read(arg.slice(name.length + 1))
-        const member = flag === '-var-file' && readVariableFile(this.#unit.tree.files, this.#resolve(arg)).get(name)
+        const member = flag === '-var-file' && readVariableFile(this.#unit.tree, this.#resolve(arg)).get(name)
         if (member) return member()
       }
     }

@@ -2,7 +2,13 @@ import { posix } from 'node:path'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
 import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
-import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import {
+  getSourceTreeParentPath,
+  joinSourceTreePath,
+  type SourceDirectory,
+  type SourceFileSystem,
+  SourceTree,
+} from '../source-tree.ts'
 import { asHclList, asHclString, HclNotConstantError, type HclValue } from '../value.ts'
 import type { TerragruntGeneratedFile, TerragruntGeneratedFilesByPath } from './generate.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
@@ -56,7 +62,7 @@ export function overlayTerragruntUnitOnModule({
       const copy = findCopy(path)
       return copy ? ofCopy(copy) : otherwise(path)
     }
-  const tree = new SourceTree({
+  const overlaid: SourceFileSystem = {
     ...files,
     async list(directory) {
       const names = new Set<string>()
@@ -104,8 +110,8 @@ export function overlayTerragruntUnitOnModule({
       () => false,
     ),
     environment: unit.tree.files.environment,
-  })
-  return { tree, path: module.path }
+  }
+  return { tree: new SourceTree(overlaid, unit.tree), path: module.path }
 }
 
 /**

@@ -1,6 +1,6 @@
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { createLazyHclObject, type HclEvaluationScope } from '../evaluation.ts'
-import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
+import { getBlocksOfType, type HclBlock, type HclBody, type HclExpressionWithLine } from '../hcl-body.ts'
 import { HclFileError } from '../hcl-file-error.ts'
 import type { HclJsonBlockSchema } from '../json-syntax.ts'
 import { createHclFileFunctions } from '../module-scope.ts'
@@ -79,28 +79,44 @@ export class TerragruntFile implements TerragruntConfigLayer {
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
   readonly #included = new Map<HclBlock, () => TerragruntFile>()
+  /** The results of `#included` so far. */
+  readonly #opened: TerragruntFile[] = []
 
   /** @throws HclFileError */
   constructor(path: string, context: TerragruntContext) {
     const { tree } = context.directory
     this.path = path
-    this.body = tree.memoize(`terragrunt ${path}`, () => tree.retain(tree.parse(path, SCHEMA)))
+    this.body = tree.parseOnce('terragrunt', path, SCHEMA, (body) => body)
     this.#context = context
     this.#tree = tree
-    const locals = getBlocksOfType(this.body, 'locals').flatMap(({ body }) => [...body.attributes])
+    this.scope = this.#createScope()
+  }
+
+  /**
+   * Frees the values that were computed in this file and in those that it includes or reads. They are computed again
+   * if they are needed.
+   */
+  forgetValues(): void {
+    Object.assign(this.scope, this.#createScope())
+    for (const file of this.#opened) file.forgetValues()
+  }
+
+  #createScope(): HclEvaluationScope {
+    const context = this.#context
     const own = createTerragruntFunctions(context, {
       scope: () => this.scope,
       parentDirectory: (name) => this.#parentDirectory(name),
       readConfig: (named, fallback) => this.#readConfig(named, fallback),
     })
-    this.scope = {
+    const directory = { tree: context.visible, path: getSourceTreeParentPath(this.path) }
+    return {
       names: createHclObject({
-        local: lazyHclValue(() => createLazyHclObject(locals, () => this.scope)),
+        local: lazyHclValue(() => createLazyHclObject(listLocals(this.body), () => this.scope)),
         include: lazyHclValue(() => this.#exposed()),
         feature: lazyHclValue(() => this.#features()),
         values: context.values,
       }),
-      functions: { ...createHclFileFunctions({ tree: context.visible, path: getSourceTreeParentPath(path) }), ...own },
+      functions: { ...createHclFileFunctions(directory), ...own },
     }
   }
 
@@ -114,7 +130,11 @@ export class TerragruntFile implements TerragruntConfigLayer {
    * @throws HclNotConstantError
    */
   included(block: HclBlock): TerragruntFile {
-    const open = () => this.#open(this.#includedPath(block), { ...this.#context, isIncluded: true })
+    const open = () => {
+      const file = this.#open(this.#includedPath(block), { ...this.#context, isIncluded: true })
+      this.#opened.push(file)
+      return file
+    }
     return getOrCompute(this.#included, block, () => lazyHclValue(open))()
   }
 
@@ -243,4 +263,11 @@ export class TerragruntFile implements TerragruntConfigLayer {
       ? createLazyHclObject(file.body.attributes, () => file.scope)
       : file.#asValue()
   }
+}
+
+function listLocals(body: HclBody): ReadonlyMap<string, HclExpressionWithLine> {
+  const all = getBlocksOfType(body, 'locals').map((block) => block.body.attributes)
+  const [only] = all
+  // Every unit opens the shared files again, so their one block is not copied.
+  return only !== undefined && all.length === 1 ? only : new Map(all.flatMap((attributes) => [...attributes]))
 }

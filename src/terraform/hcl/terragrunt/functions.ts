@@ -1,7 +1,8 @@
 import { posix } from 'node:path'
+import { createHclDecodeFunctions } from '../decode-functions.ts'
 import { evaluateExpression, type HclEvaluationScope, type ScopedHclExpression } from '../evaluation.ts'
 import { parseHclTemplate } from '../expression-syntax.ts'
-import { type HclFunctionTable, PURE_HCL_FUNCTIONS } from '../functions.ts'
+import type { HclFunctionTable } from '../functions.ts'
 import { HclFileError, parseHclWithinLimits } from '../hcl-file-error.ts'
 import { useRunnerVariable } from '../runner-variables.ts'
 import type { SourceDirectory, SourceTree } from '../source-tree.ts'
@@ -43,6 +44,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
   const { directory, original } = context
   const { tree } = directory
   const own = tree.absolute(directory.path)
+  const { jsondecode } = createHclDecodeFunctions(tree.parsedTexts)
   const relative = (from: string, to: string) => posix.relative(from, to) || '.'
   const workTree = () =>
     tree.files.location?.workTree ?? throwCatchableHclError('the directory is not in a git work tree')
@@ -79,7 +81,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
     get_terraform_commands_that_need_parallelism: () => ['apply', 'plan', 'destroy'],
     get_terraform_commands_that_need_vars: () => ['apply', 'console', 'destroy', 'import', 'plan', 'push', 'refresh'],
     get_terragrunt_dir: () => own,
-    jsondecode: (text) => (isHclObject(text) ? text : (PURE_HCL_FUNCTIONS.jsondecode?.(text) ?? null)),
+    jsondecode: (text) => (isHclObject(text) ? text : jsondecode(text)),
     mark_as_read: asHclString,
     path_relative_from_include: (name) => relative(own, file.parentDirectory(name)),
     path_relative_to_include: (name) => relative(file.parentDirectory(name), own),
@@ -89,7 +91,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
       const path = tree.resolve(directory.path, asHclString(written))
       if (!fileExistsForTerragrunt(context, path))
         throwCatchableHclError('read_tfvars_file() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
-      return readVariableFile(tree.files, path)
+      return readVariableFile(tree, path)
     },
     templatefile: (path = null, variables = null) => {
       const { expression, scope } = loadTemplateFile(file.scope(), path, variables)

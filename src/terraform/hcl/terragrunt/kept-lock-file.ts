@@ -62,7 +62,7 @@ export async function keepLockFile(
     const names = await files.list(directory)
     return directory === path ? [...(names ?? []), LOCK_FILE_NAME] : names
   }
-  const locked = { tree: new SourceTree({ ...files, list }), path }
+  const locked = { tree: new SourceTree({ ...files, list }, tree), path }
   // The lock file identifies the client before the unit's module is fetched, and counts even if the fetch fails.
   scanLockFile(locked, scan)
   return locked

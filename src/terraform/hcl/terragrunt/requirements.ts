@@ -88,9 +88,15 @@ export async function scanTerragruntUnit(
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false
-  const follow: CalledModuleScanner = (module, inner) => {
+  // A call of a remote module keeps its unit in memory until the whole request ends.
+  const forgetValues = () => {
+    own.forgetValues()
+    auto?.forgetValues()
+  }
+  const follow: CalledModuleScanner = async (module, inner) => {
     isRead = true
-    return init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
+    await init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
+    forgetValues()
   }
   if (call === null) await follow(unit, scan, {})
   else if (call !== undefined)
@@ -100,7 +106,10 @@ export async function scanTerragruntUnit(
       follow,
       generated,
     )
-  if (!isRead) await init.openOwnFiles(scan)
+  if (!isRead) {
+    await init.openOwnFiles(scan)
+    forgetValues()
+  }
   visible.close()
 }
 

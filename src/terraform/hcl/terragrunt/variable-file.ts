@@ -1,4 +1,4 @@
-import { createInMemorySourceFileSystem, type SourceFileSystem, SourceTree } from '../source-tree.ts'
+import { createInMemorySourceFileSystem, SourceTree } from '../source-tree.ts'
 import { HclNotConstantError, type HclObjectValue } from '../value.ts'
 import { AutoLoadedTfvars } from '../variable-files.ts'
 
@@ -13,11 +13,12 @@ export class TerragruntVariableFile {
   readonly #path: string
   readonly #variables: AutoLoadedTfvars
 
-  constructor(path: string, text: string) {
+  /** `base` is as for `SourceTree`. */
+  constructor(path: string, text: string, base?: SourceTree) {
     const name = path.endsWith('.json') ? 'terraform.tfvars.json' : 'terraform.tfvars'
     this.#path = path
     this.#variables = AutoLoadedTfvars.of(
-      { tree: new SourceTree(createInMemorySourceFileSystem(new Map([[name, text]]))), path: '' },
+      { tree: new SourceTree(createInMemorySourceFileSystem(new Map([[name, text]])), base), path: '' },
       [name],
     )
   }
@@ -41,10 +42,10 @@ export function isRedactedVariableFile(path: string): boolean {
  * The values of the variable file at `path`, from the file itself or from its redacted form.
  * @throws HclNotConstantError
  */
-export function readVariableFile(files: SourceFileSystem, path: string): HclObjectValue {
-  const tracked = files.variables?.(path)
+export function readVariableFile(tree: SourceTree, path: string): HclObjectValue {
+  const tracked = tree.files.variables?.(path)
   if (tracked !== undefined) return tracked
-  const text = files.read(path + REDACTED)
+  const text = tree.files.read(path + REDACTED)
   if (text === undefined) throw new HclNotConstantError('it reads a variable file that is not available')
-  return new TerragruntVariableFile(path + REDACTED, text).values()
+  return new TerragruntVariableFile(path + REDACTED, text, tree).values()
 }

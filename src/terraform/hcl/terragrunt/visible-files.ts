@@ -1,4 +1,4 @@
-import { getSourceTreeParentPath, type SourceDirectory, SourceTree } from '../source-tree.ts'
+import { getSourceTreeParentPath, type SourceDirectory, type SourceFileSystem, SourceTree } from '../source-tree.ts'
 
 /**
  * The files that the functions of a unit or stack can see. The command sends only the files that it reads itself, and
@@ -24,12 +24,13 @@ export class TerragruntVisibleFiles {
     }
     const [checked, opened] = [new Set<string>(), new Set<string>()]
     this.#isClosed = isFetched
-    this.tree = new SourceTree({
+    const visible: SourceFileSystem = {
       ...files,
       exists: (path) => (wasSent(checked, path) ? files.exists?.(path) : files.exists?.(path) || undefined),
       // If the command only checked that a file exists, it sends that file empty.
       read: (path) => (wasSent(opened, path) ? files.read(path) : files.read(path) || undefined),
-    })
+    }
+    this.tree = new SourceTree(visible, tree)
   }
 
   get isClosed(): boolean {

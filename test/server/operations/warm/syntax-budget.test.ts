@@ -35,7 +35,8 @@ it('modules opened by a small warm request count against the memory budget', asy
   const open = () =>
     budget.run(buildWarmJobRequest({}), signal, async () => {
       await setImmediate()
-      new SourceTree(createInMemorySourceFileSystem(new Map())).retain(Array(600_000).fill({}))
+      const tree = new SourceTree(createInMemorySourceFileSystem(new Map([['a.tf', '']])))
+      tree.parseOnce('large', 'a.tf', {}, () => Array(600_000).fill({}))
     })
   const large = start(budget)
   await expect(open()).rejects.toMatchObject({ code: 'OVERLOADED' })

@@ -1,0 +1,115 @@
+import { createRequire } from 'node:module'
+import { tryOrUndefined } from '../../base/errors.ts'
+import { spendHclEvaluationSteps, VALUES_PER_STEP } from './evaluation-budget.ts'
+import type { ParsedTextCache } from './parsed-text-cache.ts'
+import {
+  asHclString,
+  CatchableHclError,
+  HclNotConstantError,
+  type HclValue,
+  jsonToHclValue,
+  lazyHclValue,
+} from './value.ts'
+
+/** Evaluation is synchronous, so it cannot wait for `import()`. */
+const yamlParser = lazyHclValue((): typeof import('./yaml-parser.ts') =>
+  createRequire(import.meta.url)(import.meta.url.endsWith('.ts') ? './yaml-parser.ts' : './yaml-parser.js'),
+)
+
+/** The YAML parser blocks the process for about a second a megabyte. */
+const MAX_YAML_LENGTH = 131_072
+/** As in `[1,1,1]`. */
+const MIN_CHARACTERS_PER_VALUE = 2
+const YAML_REMEDY =
+  'Correct the YAML. If init accepts it, rewrite what a YAML linter rejects, or skip the root with --exclude.'
+
+/** Creates an error each time: the stack trace of a stored one would keep the first unit in memory. */
+type DecodedValue = () => HclValue
+
+interface TextFormat {
+  readonly name: string
+  readonly charactersPerStep: number
+  /** `onCopy` is as for `parseYaml`. */
+  decode(text: string, onCopy: (size: number) => void): DecodedValue
+}
+
+const JSON_FORMAT: TextFormat = { name: 'JSON', charactersPerStep: 64, decode: decodeJson }
+const YAML_FORMAT: TextFormat = { name: 'YAML', charactersPerStep: 4, decode: decodeYaml }
+
+interface DecodedText {
+  readonly read: DecodedValue
+  readonly steps: number
+  /** Those who were charged for `steps`. */
+  readonly payers: WeakSet<object>
+}
+
+/** `jsondecode` and `yamldecode`. With a cache, they decode each text once. */
+export function createHclDecodeFunctions(cache?: ParsedTextCache) {
+  const functions = {
+    jsondecode: (value?: HclValue) => decodeOnce(JSON_FORMAT, asHclString(value)),
+    yamldecode(value?: HclValue) {
+      const text = asHclString(value)
+      if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
+      return decodeOnce(YAML_FORMAT, text)
+    },
+  }
+  function decodeOnce(format: TextFormat, text: string): HclValue {
+    const known = cache?.get<DecodedText>(format.name, text)?.value
+    const payer = functions
+    // A root pays for a text even if another one has decoded it, so that results do not depend on the order of roots.
+    if (known !== undefined && !known.payers.has(payer)) spendHclEvaluationSteps(known.steps)
+    const decoded = known ?? decodeAndStore(format, text, cache)
+    decoded.payers.add(payer)
+    return decoded.read()
+  }
+  return functions
+}
+
+function decodeAndStore(format: TextFormat, text: string, cache: ParsedTextCache | undefined): DecodedText {
+  const parsingSteps = text.length / format.charactersPerStep
+  spendHclEvaluationSteps(parsingSteps)
+  let copies = 0
+  // A few lines of aliases can describe billions of values.
+  const read = format.decode(text, (size) => {
+    copies += size
+    spendHclEvaluationSteps(size / VALUES_PER_STEP)
+  })
+  const value = { read, steps: parsingSteps + copies / VALUES_PER_STEP, payers: new WeakSet() }
+  cache?.set(format.name, text, { value, nodes: text.length / MIN_CHARACTERS_PER_VALUE + copies })
+  return value
+}
+
+function decodeYaml(text: string, onCopy: (size: number) => void): DecodedValue {
+  const { parseYaml, InvalidYamlError, YamlTooDeepError } = yamlParser()
+  try {
+    const data = parseYaml(text, onCopy)
+    return data === undefined ? rejectAsClientsDo('the YAML text has no document, or several') : convert(data)
+  } catch (error) {
+    if (error instanceof YamlTooDeepError) return rejectYaml(error.message)
+    if (error instanceof InvalidYamlError) return rejectYaml('yamldecode() cannot parse its text')
+    throw error
+  }
+}
+
+function decodeJson(text: string): DecodedValue {
+  const data: unknown = tryOrUndefined(() => JSON.parse(text))
+  return data === undefined ? rejectAsClientsDo('the JSON text is invalid') : convert(data)
+}
+
+function convert(data: unknown): DecodedValue {
+  const value = jsonToHclValue(data)
+  return () => value
+}
+
+function rejectAsClientsDo(reason: string): DecodedValue {
+  return () => {
+    throw new CatchableHclError(reason)
+  }
+}
+
+/** Clients have another parser, which may accept the text, so `try` must not hide this. */
+function rejectYaml(reason: string): DecodedValue {
+  return () => {
+    throw new HclNotConstantError(reason, YAML_REMEDY)
+  }
+}
