@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { MirrorError } from '../../base/errors.ts'
@@ -14,6 +15,9 @@ const SLICE_BYTES = 1024 * 1024
 const SMALL_SLICE_BYTES = 128 * 1024
 const MAX_CHECKS = 2
 const MAX_TRIES = 3
+/** A failing disk does not change a fingerprint, so `read` returns to the file after this time. */
+const RECENT_READ_MS = 1_000
+const MAX_RECENT_READ_BYTES = 2 * 1024 * 1024
 
 export interface VerifyingBlobStoreOptions {
   /** After this time, a blob is hashed again before its next use. */
@@ -37,6 +41,10 @@ interface Check {
   readonly atMs: number
 }
 
+interface RecentRead extends Check {
+  readonly bytes: Buffer
+}
+
 /**
  * Verifies each blob before it is read: on first use after startup, when the file has changed, and when the last check
  * is too old. A blob that does not match its digest is quarantined, and counts as missing.
@@ -47,6 +55,12 @@ export class VerifyingBlobStore implements BlobStore {
   readonly #inner: BlobStore
   readonly #options: VerifyingBlobStoreOptions
   readonly #checks = new Map<string, Check>()
+  /** Each request for download metadata reads three blobs, which costs several times as much as their `stat`. */
+  readonly #recentReads = new LRUCache<string, RecentRead>({
+    maxSize: MAX_RECENT_READ_BYTES,
+    // Small blobs must not add up to an unlimited number of entries.
+    sizeCalculation: ({ size }) => Math.max(size, 1_024),
+  })
   readonly #running = new SingleFlight<BlobStat | undefined>()
   readonly #limit = new ConcurrencyLimit(MAX_CHECKS)
 
@@ -82,8 +96,11 @@ export class VerifyingBlobStore implements BlobStore {
   }
 
   async read(digest: string): Promise<Buffer | undefined> {
-    const bytes = await this.#inner.read(digest)
-    if (bytes !== undefined) return bytes
+    // First, so that a write during the read leaves a fingerprint that no longer matches.
+    const stat = await this.#inner.stat(digest)
+    const bytes = stat && (this.#findRecentRead(stat) ?? (await this.#readAndRemember(stat)))
+    // The caller gets a copy, which it may change.
+    if (bytes !== undefined) return Buffer.from(bytes)
     // Missing or damaged. If it is damaged, this check moves it to the quarantine.
     this.#checks.delete(digest)
     await this.#findIntact(digest)
@@ -131,6 +148,20 @@ export class VerifyingBlobStore implements BlobStore {
     const stat = await commit()
     if (before?.size !== stat.size) this.#markChecked(stat)
     return stat
+  }
+
+  #findRecentRead({ digest, fingerprint }: BlobStat): Buffer | undefined {
+    const recent = this.#recentReads.get(digest)
+    if (recent?.fingerprint !== fingerprint) return undefined
+    const lifetimeMs = Math.min(RECENT_READ_MS, this.#options.recheckAfterMs())
+    return isFresh(this.#options.now() - recent.atMs, lifetimeMs) ? recent.bytes : undefined
+  }
+
+  async #readAndRemember({ digest, fingerprint, size }: BlobStat): Promise<Buffer | undefined> {
+    const atMs = this.#options.now()
+    const bytes = await this.#inner.read(digest)
+    this.#recentReads.set(digest, bytes && { fingerprint, size, atMs, bytes })
+    return bytes
   }
 
   async #findIntact(digest: string): Promise<BlobStat | undefined> {

@@ -231,6 +231,50 @@ test('read and localFile never return damaged bytes', async () => {
   expect(damaged).toEqual([first.digest, second.digest])
 })
 
+test('repeated reads of a blob open its file once, and each caller gets its own bytes', async () => {
+  const counting = new CountingStore(new DurableDirectoryTree(directory.path))
+  const blobs = checked(counting)
+  const bytes = randomBytes(5000)
+  const { digest } = await blobs.put(bytes)
+  for (let each = 0; each < 3; each++) {
+    const read = await blobs.read(digest)
+    expect(read).toEqual(bytes)
+    read?.fill(0)
+  }
+  expect(counting.opened).toBe(1)
+})
+
+test.each([
+  [
+    'damaged',
+    (digest: string) => untilCtimeMoves(digest, () => chmod(pathOf(digest), 0o644)).then(() => flipBit(digest)),
+  ],
+  ['deleted', (digest: string) => rm(pathOf(digest))],
+])('a blob that was just read counts as missing as soon as it is %s', async (_, change) => {
+  const { digest } = await store.put(randomBytes(5000))
+  await store.read(digest)
+  await change(digest)
+  expect(await store.read(digest)).toBeUndefined()
+  expect(await inner.stat(digest)).toBeUndefined()
+})
+
+test.each([
+  [1_000, Infinity],
+  [0, 0],
+])('read finds damage by the disk itself after %d ms, if recheckAfter is %d', async (afterMs, recheckAfterMs) => {
+  const blobs = new VerifyingBlobStore(new BitRotStore(new DurableDirectoryTree(directory.path)), {
+    recheckAfterMs: () => recheckAfterMs,
+    now: () => nowMs,
+    onDamaged: (digest) => damaged.push(digest),
+  })
+  const { digest } = await blobs.put(randomBytes(5000))
+  await blobs.read(digest)
+  await flipBit(digest)
+  nowMs += afterMs
+  expect(await blobs.read(digest)).toBeUndefined()
+  expect(damaged).toEqual([digest])
+})
+
 test('storing the same content again does not mark an existing damaged blob as verified', async () => {
   const bytes = randomBytes(5000)
   const { digest } = await inner.put(bytes)
