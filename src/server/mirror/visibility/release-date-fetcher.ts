@@ -40,16 +40,27 @@ export interface ReleaseDateParts {
   readonly now: () => number
 }
 
+interface DateFailure {
+  readonly at: number
+  /** Missing if the request may have been blocked. */
+  readonly error?: MirrorError
+}
+
 /** Requests release dates from registries and stores them. Backs off after a failure. */
 export class ReleaseDateFetcher {
   readonly #parts: ReleaseDateParts
   readonly #flights = new SingleFlight<MirrorError | undefined>()
-  /** A request that may have been blocked has no error. */
-  readonly #failures = new LRUCache<string, { at: number; error?: MirrorError }>(maxEntries(5_000))
+  readonly #failures = new LRUCache<string, DateFailure>(maxEntries(5_000))
   #blockedAt = 0
+  #revision = 0
 
   constructor(parts: ReleaseDateParts) {
     this.#parts = parts
+  }
+
+  /** Changes whenever `foundNoDate` does for any version. */
+  get revision(): number {
+    return this.#revision
   }
 
   /** True while a "no date" that is not final may expire. */
@@ -73,11 +84,11 @@ export class ReleaseDateFetcher {
       try {
         if (await this.#fetchDate(item, context)) return undefined
         this.#blockedAt = now()
-        this.#failures.set(name, { at: now() })
+        this.#recordFailure(item, { at: now() })
         return undefined
       } catch (error) {
         if (!isMirrorError(error)) throw error
-        this.#failures.set(name, { at: now(), error })
+        this.#recordFailure(item, { at: now(), error })
         return error
       }
     })
@@ -86,6 +97,12 @@ export class ReleaseDateFetcher {
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#flights.idle()
+  }
+
+  #recordFailure(item: ItemVersion, failure: DateFailure): void {
+    const before = this.foundNoDate(item)
+    this.#failures.set(formatAddressAndVersion(item), failure)
+    if (this.foundNoDate(item) !== before) this.#revision += 1
   }
 
   /** Stores the date, or that there is none. False if "no date" is not final. */

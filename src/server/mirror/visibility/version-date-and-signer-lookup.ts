@@ -118,12 +118,13 @@ export class VersionDateAndSignerLookup {
     return await this.#toFacts(item, await this.#findDates(item), release, required.firstSeen)
   }
 
-  /** A function that is true until another date is learned, or may have to be requested again. */
+  /** A function that is true until a date or its absence is learned, or may have to be requested again. */
   whileUnchanged(): () => boolean {
     const { history, now } = this.#parts
-    const { revision } = history
+    const getRevision = () => history.revision + this.#dateFetcher.revision
+    const revision = getRevision()
     const endsAt = this.#dateFetcher.mayRetrySoon ? now() + 1_000 : Infinity
-    return () => history.revision === revision && now() < endsAt
+    return () => getRevision() === revision && now() < endsAt
   }
 
   /** Waits until no origin is being queried. */
