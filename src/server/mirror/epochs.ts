@@ -1,7 +1,8 @@
 import { LRUCache } from 'lru-cache'
 import { maxEntries } from '../../base/max-entries.ts'
+import { addResponseCacheCondition, type ValueWithCacheOutcome } from './request-context.ts'
 
-/** The time between two changes of a provider or a module version. */
+/** The time between two changes of a provider, a module or a module version. */
 export interface ItemCacheValidityEpoch {
   /** False after the next change, whatever it is. */
   readonly isCurrent: boolean
@@ -34,4 +35,12 @@ export class ItemCacheValidityEpochTracker {
   end(name: string): void {
     this.#current.delete(name)
   }
+}
+
+/** A result that is current at most until its epoch ends. */
+export function limitToEpoch<T>(
+  epoch: ItemCacheValidityEpoch,
+  result: ValueWithCacheOutcome<T>,
+): ValueWithCacheOutcome<T> {
+  return addResponseCacheCondition(result, () => epoch.isCurrent)
 }

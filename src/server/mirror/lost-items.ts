@@ -3,6 +3,7 @@ import {
   formatItemAddress,
   formatItemName,
   type ItemAddress,
+  type ItemKind,
   type ItemVersion,
 } from '../../terraform/protocol/item-address.ts'
 import type { CacheInventory } from '../cache/inventory/inventory.ts'
@@ -12,8 +13,7 @@ import type { ItemCacheValidityEpochTracker } from './epochs.ts'
 interface LostItemIndexParts {
   readonly inventory: Pick<CacheInventory, 'has'>
   readonly purges: Pick<PurgeRecordStore, 'has' | 'set'>
-  /** Those of providers. */
-  readonly epochs: ItemCacheValidityEpochTracker
+  readonly epochs: Readonly<Record<ItemKind, ItemCacheValidityEpochTracker>>
 }
 
 /**
@@ -38,9 +38,9 @@ export class LostItemIndex {
    * unless an operator has purged it. The caller loads the records of those purges first.
    */
   setGaps(gaps: readonly ItemVersion[]): void {
-    const before = this.#gapsByAddress
+    const before = this.gaps
     this.#gapsByAddress = Map.groupBy(gaps, (gap) => formatItemAddress(gap))
-    for (const address of [...before.keys(), ...this.#gapsByAddress.keys()]) this.#parts.epochs.end(address)
+    for (const gap of [...before, ...gaps]) this.#endEpoch(gap)
   }
 
   /** The lost versions of a module, or the lost packages of a provider. */
@@ -55,10 +55,10 @@ export class LostItemIndex {
 
   /** Counts what is lost of a version as purged. Otherwise, a platform that never arrived would keep it listed. */
   async purgeVersion(item: ItemVersion): Promise<void> {
-    const { purges, epochs } = this.#parts
+    const { purges } = this.#parts
     for (const lost of this.list(item).filter(({ version }) => version === item.version))
       await purges.set(formatItemName(lost), { isPurged: true })
-    epochs.end(formatItemAddress(item))
+    this.#endEpoch(item)
   }
 
   /**
@@ -71,5 +71,9 @@ export class LostItemIndex {
     // Clients print only the first 200 characters, and a name can be longer.
     const message = `this version is in an export that is missing from the mirror's seed; restore that file, or ban the version: ${name}`
     throw new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
+  }
+
+  #endEpoch(item: ItemAddress): void {
+    this.#parts.epochs[item.kind].end(formatItemAddress(item))
   }
 }

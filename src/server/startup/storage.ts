@@ -155,6 +155,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
   // The records of an earlier seed must stay true, because the setting can return.
   const needsPurges = hasSeed || (await PurgeRecordStore.existsIn(records))
   const purges = new PurgeRecordStore({ records, log })
+  const epochs = { provider: providerStore.epochs, module: moduleStore.epochs }
   const removal = new ItemRemover({ itemRecords, holds, pins, purges: needsPurges ? purges : undefined })
   const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanBlobSweeper({ ...common, blobs })
@@ -165,7 +166,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     /** Undefined without `seedInPlace`. */
     seedArchives,
     /** Undefined without `seed`. */
-    lostItems: hasSeed ? new LostItemIndex({ inventory, purges, epochs: providerStore.epochs }) : undefined,
+    lostItems: hasSeed ? new LostItemIndex({ inventory, purges, epochs }) : undefined,
     purges,
     derived,
     holds,

@@ -1,8 +1,11 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { CacheInventory } from '../../../src/server/cache/inventory/inventory.ts'
+import { PurgeRecordStore } from '../../../src/server/cache/inventory/purge-records.ts'
 import type { ModuleVersionId } from '../../../src/server/cache/item-name.ts'
 import { ForegroundOriginFetchCounter } from '../../../src/server/mirror/client-fetch-tracker.ts'
+import { ItemCacheValidityEpochTracker } from '../../../src/server/mirror/epochs.ts'
+import { LostItemIndex } from '../../../src/server/mirror/lost-items.ts'
 import { ModuleArchiveCache } from '../../../src/server/mirror/modules/module-archive-cache.ts'
 import { ModuleFetcher } from '../../../src/server/mirror/modules/module-fetcher.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
@@ -153,7 +156,9 @@ export function createModuleTestParts(
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
   const sources = { ...createUpstreamAvailability(upstreamFor), parentOf: options.parent && (() => options.parent) }
-  const single = { ...STUB_CACHE_PARTS, sources, fleet: NO_OP_FLEET.modules }
+  const epochs = { provider: new ItemCacheValidityEpochTracker(), module: moduleStore.epochs }
+  const lostItems = new LostItemIndex({ inventory, purges: new PurgeRecordStore({ records, log }), epochs })
+  const single = { ...STUB_CACHE_PARTS, lostItems, sources, fleet: NO_OP_FLEET.modules }
   const lists = new ModuleVersionLister({
     ...STUB_VERSION_LIST_PARTS,
     ...single,
@@ -210,6 +215,7 @@ export function createModuleTestParts(
     records,
     inventory,
     moduleStore,
+    lostItems,
     lists,
     recorder,
     archives,

@@ -60,6 +60,7 @@ function createLists(times: Partial<typeof testFreshness> = {}): TestLists {
     {
       name: 'provider',
       formatAddress: formatProviderAddress,
+      onChange: () => undefined,
       parse: (stored) => (isTestList(stored) ? stored : undefined),
       fetch: async (_, { signal }) => {
         fetched += 1

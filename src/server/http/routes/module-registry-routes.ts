@@ -22,6 +22,7 @@ import {
 } from '../requests/client-request-context.ts'
 import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-context.ts'
 import { respondToArchiveHead, sendArchive } from '../responses/archive-response.ts'
+import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { formatModuleDownloadLink } from '../responses/links.ts'
 import { sendMetadataResponse } from '../responses/metadata-response.ts'
 
@@ -34,9 +35,9 @@ const RESPONSE_OPTIONS = { allowsUnconditionalRanges: true, mediaType: MEDIA_TYP
  * its location points to. Locations carry the digest once it is known, so that clients check what they get.
  */
 export function createModuleRegistryRoutes(
-  parts: ClientRequestParts & LinkParts & { modules: ModuleService },
+  parts: ClientRequestParts & LinkParts & { readonly modules: ModuleService; readonly responseCache: HotResponseCache },
 ): Hono<HonoNodeEnv> {
-  const { modules } = parts
+  const { modules, responseCache } = parts
   const routes = new Hono<HonoNodeEnv>()
 
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
@@ -46,7 +47,7 @@ export function createModuleRegistryRoutes(
       parseRequestedModule(context),
       createClientRequestContext(context, parts),
     )
-    return sendMetadataResponse(context, { ...result, value: buildModuleVersionsResponse(result.value) })
+    return sendMetadataResponse(context, { ...result, value: buildModuleVersionsResponse(result.value) }, responseCache)
   })
 
   // Elsewhere, this path means a version's download at the default origin.

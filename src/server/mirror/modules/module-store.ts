@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import type { Log } from '../../../base/log.ts'
 import {
+  formatModuleAddress,
   type ModuleAddress,
   parseModuleAddressIfCanonical,
   parseModuleAddressText,
@@ -38,11 +39,13 @@ export interface ModuleVersionWriteLock extends VersionWriteLock {
  * `module-pins/…`, because the version must be identical if it is fetched again.
  */
 export class ModuleStore {
+  /** By address. Every change of a record or of a version list ends the epoch. */
+  readonly epochs = new ItemCacheValidityEpochTracker()
   readonly #records: RecordStore
   readonly #parts: ModuleStoreParts
   /** Orders reads and changes of one version, so that a copy in memory is never older than the disk. */
   readonly #locks = new KeyedMutex()
-  readonly #epochs = new ItemCacheValidityEpochTracker()
+  readonly #versionEpochs = new ItemCacheValidityEpochTracker()
   readonly #cache = new LRUCache<string, ModuleRecord>({ max: 1_000 })
 
   constructor(parts: ModuleStoreParts) {
@@ -138,7 +141,7 @@ export class ModuleStore {
 
   /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
   epochOf(id: ModuleVersionId): ItemCacheValidityEpoch {
-    return this.#epochs.of(caseInsensitiveName(id))
+    return this.#versionEpochs.of(caseInsensitiveName(id))
   }
 
   /** Waits for exclusive write access to a version. `find` also blocks until the caller disposes of the result. */
@@ -150,8 +153,9 @@ export class ModuleStore {
     let cached = this.#cache.peek(name) ?? (await this.read(id))
     const existing = cached ?? (await this.#read(formerKey(id)))
     const lock = stack.move()
-    const write = (next: ModuleRecord | undefined) =>
-      inventory.change(name, async () => {
+    const endEpoch = () => this.epochs.end(formatModuleAddress(id.address))
+    const write = async (next: ModuleRecord | undefined) => {
+      const change = inventory.change(name, async () => {
         if (lock.disposed) throw new Error(`${name} is no longer locked`)
         // A failed write may still have reached the disk.
         this.#cache.delete(name)
@@ -161,6 +165,8 @@ export class ModuleStore {
         cached = next
         return next && toCachedModuleItem(name, next)
       })
+      await change.finally(endEpoch)
+    }
     return {
       existing,
       get items() {
@@ -174,9 +180,9 @@ export class ModuleStore {
       deleteItem: () => write(undefined),
       clear: async ({ forget }) => {
         if (!forget) return false
-        this.#epochs.end(caseInsensitiveName(id))
+        this.#versionEpochs.end(caseInsensitiveName(id))
         await write(undefined)
-        await records.delete(formerKey(id))
+        await records.delete(formerKey(id)).finally(endEpoch)
         return existing !== undefined
       },
       [Symbol.dispose]: () => lock.dispose(),
