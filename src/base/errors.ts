@@ -208,6 +208,8 @@ export interface ErrorFieldsByCode {
   MODULE_PENDING: { address: string; version: string }
   /** Work waited too long for a share of a `ResourceBudget`, which `limit` names. */
   OVERLOADED: { limit: string }
+  /** Work was stopped because the heap was almost full. */
+  OUT_OF_MEMORY: Record<string, never>
   /** A thread cannot start, because the program's directory is being replaced or was moved. */
   PROGRAM_MISSING: Record<string, never>
   /** The process is stopping. */

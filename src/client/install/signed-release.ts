@@ -105,7 +105,7 @@ async function chooseVersion(
   }
   if (matching[0] !== undefined) return matching[0]
   const missing = `the mirror offers no version of ${program.name} that matches "${text}"${source ? ` (${source})` : ''}`
-  const signed = intersectConstraints(constraint, parseVersionConstraint(`>= ${FIRST_SIGNED_TERRAGRUNT}`))
+  const signed = intersectConstraints([constraint, parseVersionConstraint(`>= ${FIRST_SIGNED_TERRAGRUNT}`)])
   if (program.name === 'terragrunt' && lowestPossibleVersion(constraint) && !lowestPossibleVersion(signed))
     throw new CommandError(
       `${missing}; releases before ${FIRST_SIGNED_TERRAGRUNT} are not signed, so they cannot be verified. Use a newer release, or install this one in another way`,

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
-import { createRequirementScan } from '../../terraform/hcl/requirement-scan.ts'
+import { createRequirementScan, scanWithinBudget } from '../../terraform/hcl/requirement-scan.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -25,7 +25,8 @@ export async function readDeclaredProviders(
 ): Promise<DeclaredProviders> {
   const { client } = init
   const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await scanRootModule({ tree: createLocalSourceTree(init, env), path: '' }, scan)
+  const root = { tree: createLocalSourceTree(init, env), path: '' }
+  await scanWithinBudget(root, scan, () => scanRootModule(root, scan))
   const { providers, calls, problems } = scan.requirements
   return {
     addresses: providers.map(({ source }) => source),

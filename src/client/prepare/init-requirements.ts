@@ -8,6 +8,7 @@ import {
   type FileAndLine,
   type InitRequirements,
   type RemoteModuleCall,
+  scanWithinBudget,
 } from '../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
@@ -63,7 +64,8 @@ export async function readFailedInitRequirements(
   const tree = createLocalSourceTree(init, env)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
   const scan = createRequirementScan({ client, defaultOrigin: registry, signal: limit, key: '' })
-  await scanRootModule({ tree, path: '' }, scan)
+  const root = { tree, path: '' }
+  await scanWithinBudget(root, scan, () => scanRootModule(root, scan))
 
   const installed = await listInstalledModules(init.dataDirectory)
   const copied =

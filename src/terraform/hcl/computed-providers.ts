@@ -1,4 +1,3 @@
-import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import type { ComputedProvider, ModuleConfiguration } from './configuration.ts'
@@ -7,12 +6,13 @@ import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
 import { isTofuFile } from './file-names.ts'
 import { getImpliedProviderSource, isBuiltinProvider, parseProviderSource } from './provider-source.ts'
 import {
+  addProviderToScan,
   createRequirementLocation,
   createUnevaluableHclProblem,
   type RequirementLocation,
   type RequirementScan,
-  tryCountModuleCall,
 } from './requirement-scan.ts'
+import { pauseScan } from './scan-budget.ts'
 import type { SourceTree } from './source-tree.ts'
 import { asHclString, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
@@ -30,10 +30,8 @@ export async function scanComputedProviders(
   const constScope = createConstScope(configuration, scope)
   const isPackage = tree.files.exists === undefined
   for (const provider of configuration.computedProviders) {
-    await yieldToEventLoop(scan)
+    await pauseScan(scan)
     const location = createRequirementLocation({ tree, path: provider.file }, provider.line, scan)
-    // Each call of the module repeats this work.
-    if (!tryCountModuleCall(scan, location)) return
     const values = evaluateArguments(provider, constScope, location, scan)
     // Inside a package, it is best effort, like a computed module call.
     const optional = location.optional || isPackage
@@ -77,15 +75,15 @@ function addProvider(
   { name, blockConstraints }: ComputedProvider,
   values: EvaluatedArguments,
   location: RequirementLocation,
-  { requirements }: RequirementScan,
+  scan: RequirementScan,
 ): void {
   try {
     const source = parseProviderSource(values.source ?? getImpliedProviderSource(name))
     if (values.version !== undefined) parseVersionConstraint(values.version)
     const constraint = [values.version, ...blockConstraints].filter(Boolean).join(', ') || undefined
-    if (!isBuiltinProvider(source)) requirements.providers.push({ ...location, source, constraint })
+    if (!isBuiltinProvider(source)) addProviderToScan({ ...location, source, constraint }, scan)
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    requirements.problems.push({ ...location, kind: 'invalid', reason: error.message })
+    scan.requirements.problems.push({ ...location, kind: 'invalid', reason: error.message })
   }
 }

@@ -1,3 +1,4 @@
+import { chargeScan } from './scan-budget.ts'
 import { HclNotConstantError } from './value.ts'
 
 /** Limits the work for one expression and everything that it refers to. Large values count as several steps. */
@@ -29,10 +30,12 @@ export function withHclEvaluationBudget<T>(work: () => T): T {
 }
 
 /**
- * Counts work before it is done. Call it only inside `withHclEvaluationBudget`.
+ * Counts work before it is done, also for the root. Call it only inside `withHclEvaluationBudget`.
  * @throws HclNotConstantError
  */
 export function spendHclEvaluationSteps(steps: number): void {
+  const available = Math.max(stepsLeft ?? MAX_STEPS, 0)
   stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
+  chargeScan(Math.min(steps, available))
   if (stepsLeft < 0) throw new HclNotConstantError('it takes too long to evaluate')
 }

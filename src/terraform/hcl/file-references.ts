@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
+import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { getSourceTreeParentPath, joinSourceTreePath } from './source-tree.ts'
 
 /** A string in a Terraform file, with `PATH_MODULE_MARKER` for `path.module` and `*` for other variable parts. */
@@ -42,7 +43,10 @@ export function extractPathModuleReferences(text: string, directory: string): st
 }
 
 /** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
-export function checkFilePathsInModuleCode(candidates: readonly FileReferenceCandidate[], files: readonly string[]) {
+export async function checkFilePathsInModuleCode(
+  candidates: readonly FileReferenceCandidate[],
+  files: readonly string[],
+) {
   const errors = new Map<string, string>()
   const warnings = new Map<string, string>()
   const outputs = candidates.flatMap(({ text, file, isOutput }) =>
@@ -52,9 +56,11 @@ export function checkFilePathsInModuleCode(candidates: readonly FileReferenceCan
   const existing = withDirectories([...files, ...outputs])
   for (const { text, file, line } of candidates) {
     for (const [index, path] of extractPathModuleReferences(text, getSourceTreeParentPath(file)).entries()) {
+      await pauseScan({})
       if (existing.has(path)) continue
       const subject = `${file}:${line} uses ${path}, which`
       if (isOutsideModulePackage(path)) {
+        chargeScan(creators.length)
         if (!creators.some((creates) => creates(path)))
           errors.set(path, `${subject} is outside the module. Move it into the module.`)
       } else if (index === 0 && text.lastIndexOf(PATH_MODULE_MARKER) === 0 && !/[*?[{]/.test(path)) {
@@ -72,7 +78,12 @@ export function isOutsideModulePackage(path: string): boolean {
 
 /** The text of an expression, as in `FileReferenceCandidate`. */
 export function expressionToPathPattern(node: HclExpression, lookUp?: (name: string) => string | undefined): string {
-  const inner = (part: HclExpression = null): string => expressionToPathPattern(part, lookUp)
+  const inner = (part: HclExpression = null): string => {
+    const text = expressionToPathPattern(part, lookUp)
+    // Each level of nesting repeats the work of those below it.
+    chargeScan(1 + text.length * SCAN_STEPS.character)
+    return text
+  }
   if (typeof node === 'string') return node
   if (isExpressionKind(node, 'template')) return node.parts.map(inner).join('')
   if (isExpressionKind(node, 'index') && isExpressionKind(node.of, 'name')) {

@@ -3,6 +3,7 @@ import { createHclDecodeFunctions } from './decode-functions.ts'
 import { withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
+import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
 import {
   asHclBoolean,
   asHclList,
@@ -87,6 +88,7 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
 export function joinHclStringsWithinLimit(texts: readonly string[], separator = ''): string {
   const length = texts.reduce((sum, text) => sum + text.length + separator.length, 0)
   if (length > MAX_HCL_FILE_LENGTH) throw new HclNotConstantError('its value is too large')
+  chargeScan(length * SCAN_STEPS.character)
   return texts.join(separator)
 }
 

@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
 
 /** In characters. Handwritten files have a few hundred kilobytes at most. */
 export const MAX_HCL_FILE_LENGTH = 1_048_576
@@ -23,6 +24,7 @@ export class HclFileError extends Error {
 export function parseHclWithinLimits<T>(text: string, parse: () => T): T {
   if (text.length > MAX_HCL_FILE_LENGTH)
     throw new HclFileError(`File too large: more than ${MAX_HCL_FILE_LENGTH} characters`)
+  chargeScan(text.length * SCAN_STEPS.character)
   try {
     return parse()
   } catch (error) {

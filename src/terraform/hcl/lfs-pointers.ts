@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { text } from 'node:stream/consumers'
+import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import type { TarEntry } from '../../base/files/tar.ts'
 import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../protocol/git-lfs.ts'
 import { MAX_MODULE_HCL_FILE_BYTES } from './module-configuration.ts'
@@ -43,20 +44,26 @@ export class LfsPointerFinder {
   }
 
   /** Empty without an LFS rule, because git then leaves the pointers too. `texts` are the configuration files. */
-  list(texts: Iterable<string | undefined>): LfsPointer[] {
-    return this.#hasRule ? classifyLfsPointers(this.#paths, texts) : []
+  async list(texts: Iterable<string | undefined>): Promise<LfsPointer[]> {
+    return this.#hasRule ? await classifyLfsPointers(this.#paths, texts) : []
   }
 }
 
 /** Finds out which of the pointers at `paths` are only documentation. `texts` are the configuration files. */
-export function classifyLfsPointers(paths: readonly string[], texts: Iterable<string | undefined>): LfsPointer[] {
-  const strings = [...texts].flatMap((file = '') => removeHclProse(file).split('"'))
-  // A glob or a template can name any picture of its type.
-  const named = new Set(
-    strings.filter((each) => PICTURE.test(each)).map((each) => posix.basename(each).replace(/^.*[*}][^*}]*\./s, '.')),
-  )
+export async function classifyLfsPointers(
+  paths: readonly string[],
+  texts: Iterable<string | undefined>,
+): Promise<LfsPointer[]> {
+  const unnamed = new Set(paths.flatMap((path) => [posix.basename(path), posix.extname(path)]))
+  for await (const file of withEventLoopYields(texts)) {
+    const pictures = removeHclProse(file ?? '')
+      .split('"')
+      .filter((each) => PICTURE.test(each))
+    // A glob or a template can name any picture of its type.
+    for (const each of pictures) unnamed.delete(posix.basename(each).replace(/^.*[*}][^*}]*\./s, '.'))
+  }
   return paths.map((path) => ({
     path,
-    isDocumentation: PICTURE.test(path) && !named.has(posix.basename(path)) && !named.has(posix.extname(path)),
+    isDocumentation: PICTURE.test(path) && unnamed.has(posix.basename(path)) && unnamed.has(posix.extname(path)),
   }))
 }

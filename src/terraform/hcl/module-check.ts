@@ -1,7 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
-import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import {
@@ -15,7 +14,8 @@ import {
 import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { scanModuleRequirements, scanSymbolLibrary } from './module-requirements.ts'
-import { createRequirementScan, type RequirementScanProblem } from './requirement-scan.ts'
+import { createRequirementScan, type RequirementScanProblem, scanWithinBudget } from './requirement-scan.ts'
+import { chargeScan, pauseScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
 import { createInMemorySourceFileSystem, getSourceTreeParentPath, SourceTree } from './source-tree.ts'
 import { KNOWN_BLOCK_TYPES } from './unknown-blocks.ts'
 
@@ -49,6 +49,8 @@ export interface ModuleCodeValidationResult extends ModuleCodeValidationFindings
 
 const MAX_TOTAL_BYTES = 32_000_000
 const MAX_FINDINGS = 20
+const TOO_LARGE_TO_CHECK =
+  'The blocks and file paths were not checked, because the module has too many. Run terraform validate on it.'
 /** Callers do not use these directories, and test fixtures are often broken on purpose. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
 const NOT_UTF8 = '\ufffd'
@@ -91,7 +93,9 @@ export async function validateModuleCode(
   const warnings = new Set<string>()
   for (const client of ['terraform', 'tofu'] as const) {
     const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
-    for (const path of entryModules) await scanEntry({ tree, path }, scan)
+    await scanWithinBudget({ tree, path: '' }, scan, async () => {
+      for (const path of entryModules) await scanEntry({ tree, path }, scan)
+    })
     const { problems, calls, called } = scan.requirements
     for (const path of called) used.add(path)
     for (const path of scan.requirements.libraries) libraries.add(path)
@@ -101,7 +105,7 @@ export async function validateModuleCode(
     }
   }
   const usedFiles = ownFiles.filter((path) => used.has(getSourceTreeParentPath(path)))
-  const contents = await checkContents(tree, usedFiles.filter(isTfOrTofuFile), { ...options, files })
+  const contents = await checkContentsWithinBudget(tree, usedFiles.filter(isTfOrTofuFile), { ...options, files })
   const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
     (!SAMPLES.test(path) && (isIntended || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
@@ -180,26 +184,45 @@ function describe({
     : `${location} calls ${directory}, which has no ${isLibrary ? '.sym.hcl' : '.tf'} file in this release. Correct the source, or add the directory.`
 }
 
+type CheckedContents = ModuleCodeValidationFindings & { readonly texts: FileReferenceCandidate[] }
+type ContentOptions = ModuleCodeValidationOptions & { readonly files: ModulePackageFiles }
+
+async function checkContentsWithinBudget(
+  tree: SourceTree,
+  usedFiles: readonly string[],
+  options: ContentOptions,
+): Promise<CheckedContents> {
+  try {
+    return await new ScanBudget().run(() => checkContents(tree, usedFiles, options))
+  } catch (error) {
+    if (!(error instanceof ScanBudgetExceededError)) throw error
+    return { errors: [], warnings: [TOO_LARGE_TO_CHECK], texts: [] }
+  }
+}
+
 /** Checks what the requirement scan ignores: block types, the encoding, and paths like `"${path.module}/…"`. */
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
-  { files, signal, leftOut = [] }: ModuleCodeValidationOptions & { readonly files: ModulePackageFiles },
-): Promise<ModuleCodeValidationFindings & { texts: FileReferenceCandidate[] }> {
+  { files, signal, leftOut = [] }: ContentOptions,
+): Promise<CheckedContents> {
   const errors: string[] = []
+  const reject = (file: string, line: number, reason: string) => {
+    chargeScan(SCAN_STEPS.location)
+    errors.push(`${file}:${line} is not valid: ${reason}.`)
+  }
   for (const file of usedFiles) {
-    await yieldToEventLoop({ signal })
+    await pauseScan({ signal })
     const body = parseOrSkip(tree, file)
     for (const line of file.endsWith('.json') ? [] : findUnsupportedBlockLines(body)) {
-      errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)
+      reject(file, line, 'it is not a block that a module can have')
     }
     for (const { node, line } of walkExpressions(body)) {
-      if (typeof node === 'string' && node.includes(NOT_UTF8))
-        errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
+      if (typeof node === 'string' && node.includes(NOT_UTF8)) reject(file, line, 'save it as UTF-8')
     }
   }
   const texts = await Array.fromAsync(findStrings(tree, usedFiles, { isCertain: true, signal }))
-  const found = checkFilePathsInModuleCode(texts, [...files.keys(), ...leftOut])
+  const found = await checkFilePathsInModuleCode(texts, [...files.keys(), ...leftOut])
   return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
 }
 
@@ -220,19 +243,22 @@ async function* findStrings(
     return { ...body, blocks: body.blocks.filter(({ type }) => type !== 'variable') }
   }
   for (const file of files) {
-    await yieldToEventLoop({ signal })
+    await pauseScan({ signal })
     for (const [name, value] of listLocalAndVarPathPatterns(parse(file))) {
       if (!isCertain || value.startsWith(PATH_MODULE_MARKER))
         values.set(`${getSourceTreeParentPath(file)}/${name}`, value)
     }
   }
   for (const file of files) {
-    await yieldToEventLoop({ signal })
+    await pauseScan({ signal })
     for (const { node, line, isOutput, isText } of walkExpressions(parse(file))) {
       const text = isText
         ? expressionToPathPattern(node, (name) => values.get(`${getSourceTreeParentPath(file)}/${name}`))
         : '*'
-      if (isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*') yield { file, line, text, isOutput, isCertain }
+      const mayBePath = isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*'
+      if (!mayBePath) continue
+      chargeScan(SCAN_STEPS.location + text.length * SCAN_STEPS.character)
+      yield { file, line, text, isOutput, isCertain }
     }
   }
 }

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
-import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { isMirrorError } from '../../base/errors.ts'
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { scanComputedProviders } from './computed-providers.ts'
@@ -21,6 +21,7 @@ import { LOCK_FILE_NAME } from './lock-file.ts'
 import { scanLockFile } from './lock-file-scan.ts'
 import { createHclModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
+  addProviderToScan,
   createRequirementLocation,
   evaluateHclOrReportProblem,
   evaluateHclStringArgument,
@@ -29,8 +30,9 @@ import {
   type RequirementLocation,
   type RequirementScan,
   type RequirementScanProblem,
-  tryCountModuleCall,
+  scanWithinBudget,
 } from './requirement-scan.ts'
+import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
 import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
@@ -71,6 +73,9 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
   kind: 'unknown',
   reason: 'the call leads back to one of its callers, so it is not followed',
 } as const
+
+/** The lists of providers that a module's declarations were added to, and whether as optional ones. */
+const declarations = new WeakMap<ModuleConfiguration, WeakMap<InitRequirements['providers'], boolean>>()
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
@@ -145,11 +150,12 @@ export async function scanModuleRequirements(
   caller: ModuleCallContext = NO_CALLER,
 ): Promise<void> {
   const { tree, path } = directory
-  const configuration = await tree.memoize(`module ${scan.client} ${path}`, async () => {
+  const merge = async () => {
     // Other scans share the result, so canceling this scan must not abort it.
     const shared = { ...scan, signal: undefined }
     return (await mergeFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
-  })
+  }
+  const configuration = await tree.memoize(`module ${scan.client} ${path}`, () => scan.budget.runShared(merge))
   await scanConfiguration(configuration, directory, scan, caller)
 }
 
@@ -164,8 +170,10 @@ export async function scanSymbolLibrary(
 
 /** Reads a directory that no block calls, so that it may serve as a module or as a symbol library. */
 export async function scanModuleOrLibrary(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
-  await scanModuleRequirements(directory, scan)
-  await scanSymbolLibrary(directory, scan)
+  await scanWithinBudget(directory, scan, async () => {
+    await scanModuleRequirements(directory, scan)
+    await scanSymbolLibrary(directory, scan)
+  })
 }
 
 /** Adds the providers and problems of a merged configuration. */
@@ -178,7 +186,7 @@ export function addDeclaredProvidersToScan(
     ...each,
     ...createRequirementLocation({ tree, path: each.file }, each.line, scan),
   })
-  scan.requirements.providers.push(...providers.map(withLocation))
+  for (const provider of providers) addProviderToScan(withLocation(provider), scan)
   for (const problem of problems.map(withLocation)) {
     const isInTest = getTerraformFileKind(posix.basename(problem.file)) === 'test'
     scan.requirements.problems.push({ ...problem, optional: problem.optional || isInTest })
@@ -199,7 +207,7 @@ export async function scanModuleCall(
   scan: RequirementScan,
   follow?: CalledModuleScanner,
 ): Promise<void> {
-  await yieldToEventLoop(scan)
+  await pauseScan(scan)
   const at = (argument: string) =>
     createRequirementLocation({ ...directory, path: file }, attributes.get(argument)?.line ?? line, scan)
   const evaluate = (argument: string) => evaluateHclStringArgument(attributes.get(argument), scope) ?? ''
@@ -209,6 +217,7 @@ export async function scanModuleCall(
     void scan.requirements.problems.push({ ...at(argument), kind: 'invalid', reason })
   const source = text('source', () => evaluateSource(directory.tree.files.environment, () => evaluate('source')))
   const version = text('version', () => evaluate('version'))
+  chargeScan((name.length + (version?.length ?? 0)) * SCAN_STEPS.character)
   if (source === undefined || version === undefined) return
   if (source === '') return invalid('source', `Missing required argument: the module ${name} has no source`)
   try {
@@ -251,9 +260,9 @@ export async function followModuleCall(
       source: remote,
       version,
       ...(isVersionLiteral && { isVersionLiteral }),
-      follow: async (to, inner) => void (await follow(to, inner, {})),
+      follow: (to, inner) => scanWithinBudget(to, inner, () => follow(to, inner, {})),
     })
-  if (!tryCountModuleCall(scan, origin)) return
+  chargeScan(SCAN_STEPS.call + source.length * SCAN_STEPS.character)
   if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
   const written = joinSourceTreePath(from.path, source.replaceAll('\\', '/'))
   const path = tree.files.realPath?.(written) ?? written
@@ -322,9 +331,11 @@ async function scanConfiguration(
   scan: RequirementScan,
   { inputs, root = directory.path, chain = [directory.path] }: ModuleCallContext,
 ): Promise<HclEvaluationScope> {
-  await yieldToEventLoop(scan)
-  await detectClientsFromFiles(directory, scan)
-  addDeclaredProvidersToScan(configuration, directory.tree, scan)
+  await pauseScan(scan)
+  if (markAsDeclared(configuration, scan)) {
+    await detectClientsFromFiles(directory, scan)
+    addDeclaredProvidersToScan(configuration, directory.tree, scan)
+  }
   const scope = createHclModuleScope(configuration, { directory, root, inputs })
   await scanComputedProviders(configuration, { tree: directory.tree, scope }, scan)
   for (const block of configuration.libraries) await scanSymbolsBlock(block, directory, scan, [])
@@ -332,14 +343,24 @@ async function scanConfiguration(
   return scope
 }
 
+/** False if the scan has the declarations already. They are the same in every call, and nested calls multiply. */
+function markAsDeclared(configuration: ModuleConfiguration, { requirements, optional }: RequirementScan): boolean {
+  const declared = getOrCompute(declarations, configuration, () => new WeakMap())
+  // An optional declaration does not replace a required one.
+  const wasOptional = declared.get(requirements.providers)
+  if (wasOptional === false || wasOptional === optional) return false
+  declared.set(requirements.providers, optional)
+  return true
+}
+
 async function detectClientsFromFiles(
   { tree, path }: SourceDirectory,
   { requirements }: RequirementScan,
 ): Promise<void> {
-  const names = (await tree.files.list(path)) ?? []
-  for (const name of names.filter(isTofuFile)) {
+  const names = new Set(await tree.files.list(path))
+  for (const name of [...names].filter(isTofuFile)) {
     requirements.clients.add('tofu')
-    if (names.includes(tofuToTfFileName(name))) requirements.clients.add('terraform')
+    if (names.has(tofuToTfFileName(name))) requirements.clients.add('terraform')
   }
 }
 
@@ -355,7 +376,7 @@ async function mergeFiles(
     const parse = () => tree.parseOnce('declarations', file, TF_JSON_BLOCK_SCHEMA, readFileDeclarations)
     if (isOverrideFile(name)) merger.override(file, parse)
     else merger.add(file, parse)
-    await yieldToEventLoop(scan)
+    await pauseScan(scan)
   }
   return merger
 }
@@ -372,7 +393,7 @@ async function readTests(
         tree.parse(file, TEST_SCHEMA),
       )
       if (body !== undefined) tests.push({ file, body })
-      await yieldToEventLoop(scan)
+      await pauseScan(scan)
     }
   }
   return tests

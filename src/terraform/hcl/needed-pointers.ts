@@ -1,6 +1,8 @@
 import { posix } from 'node:path'
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import { type LfsPointer, removeHclProse } from './lfs-pointers.ts'
+import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceTree } from './source-tree.ts'
 
 const EXAMPLE_DIRECTORY = /(?<=^|\/)(?:examples|docs)\//
@@ -11,6 +13,7 @@ const DEEP_FILESET = /\bfileset\([^,()]{0,30}path\.module[}/"]*,\s*"((?:\*\*|[*{
 const PARENT_PATH = /^(?:\$\{path\.module\}\/|%s\/)?(\.\.(?:\/.*)?)$/
 /** Marks a path segment with an interpolation, a format verb or a glob. */
 const COMPUTED = /[${}%*?[]/
+const STEPS_PER_POINTER = 5
 
 /**
  * The Git LFS pointers that a call of these directories may read. A pointer below `examples/` or `docs/` counts only
@@ -25,47 +28,70 @@ export async function listNeededPointers(
   directories: readonly string[],
 ): Promise<LfsPointer[]> {
   if (pointers.length === 0) return []
-  const { called, names, paths, outside } = await readNamedPaths(tree, directories)
-  return pointers.filter(({ path, isDocumentation }) => {
-    if (isDocumentation) return listPathAndParents(path).some((each) => paths.has(`/${each}`))
-    if (!called.some((each) => isInside(path, each))) return outside.some((each) => leadsTo(each, path, names))
-    const isModuleFile = called.some((each) => isInside(path, each) && !EXAMPLE_DIRECTORY.test(path.slice(each.length)))
-    return isModuleFile || listSpellings(path).some((spelling) => names.has(spelling))
-  })
+  const named = await readNamedPaths(tree, directories)
+  const needed: LfsPointer[] = []
+  for (const pointer of pointers) {
+    chargeScan(STEPS_PER_POINTER)
+    await pauseScan({})
+    if (isNeeded(pointer, named)) needed.push(pointer)
+  }
+  return needed
 }
 
-/** Where a path that starts with `../` ends, as far as it is literal. */
-interface OutsidePath {
-  readonly path: string
-  /** True if it only climbs, as in `../..`. Other strings then name the rest. */
-  readonly isAncestor: boolean
-  /** The extension after a computed part, such as `.json` for `../files/*.json`. */
-  readonly extension: string
+interface NamedPaths {
+  readonly called: ReadonlySet<string>
+  readonly names: ReadonlySet<string>
+  /** The names from words that are clearly paths. */
+  readonly paths: ReadonlySet<string>
+  /** By where the paths that start with `../` end, as far as they are literal. */
+  readonly outside: ReadonlyMap<string, OutsidePaths>
 }
 
-function leadsTo({ path, isAncestor, extension }: OutsidePath, pointer: string, names: ReadonlySet<string>): boolean {
-  if (!isInside(pointer, path)) return pointer === path
-  return isAncestor ? names.has(posix.relative(`/${path}`, `/${pointer}`)) : pointer.endsWith(extension)
+interface OutsidePaths {
+  /** True if one of them only climbs, as in `../..`. Other strings then name the rest. */
+  isAncestor: boolean
+  /** The extensions after a computed part, such as `.json` for `../files/*.json`. Empty stands for any. */
+  readonly extensions: Set<string>
 }
 
-function isInside(path: string, directory: string): boolean {
-  return directory === '' || path.startsWith(`${directory}/`)
+function isNeeded({ path, isDocumentation }: LfsPointer, { called, names, paths, outside }: NamedPaths): boolean {
+  if (isDocumentation) return listPathAndParents(path).some((each) => paths.has(`/${each}`))
+  const parents = ['', ...listPathAndParents(path).slice(0, -1)]
+  const callers = parents.filter((each) => called.has(each))
+  if (callers.length === 0)
+    return outside.has(path) || parents.some((each) => leadsTo(each, outside.get(each), path, names))
+  const isModuleFile = callers.some((each) => !EXAMPLE_DIRECTORY.test(path.slice(each.length)))
+  return isModuleFile || listSpellings(path).some((spelling) => names.has(spelling))
+}
+
+function leadsTo(
+  parent: string,
+  paths: OutsidePaths | undefined,
+  pointer: string,
+  names: ReadonlySet<string>,
+): boolean {
+  if (paths === undefined) return false
+  if (paths.isAncestor && names.has(posix.relative(`/${parent}`, `/${pointer}`))) return true
+  return paths.extensions.has('') || paths.extensions.has(getExtension(pointer))
+}
+
+function getExtension(path: string): string {
+  return /\.\w+$/.exec(path)?.[0] ?? ''
 }
 
 /** Follows local calls itself, because the walk does not list them for Terragrunt, or without `followModules`. */
-async function readNamedPaths(
-  tree: SourceTree,
-  directories: readonly string[],
-): Promise<{ called: string[]; names: Set<string>; paths: Set<string>; outside: OutsidePath[] }> {
+async function readNamedPaths(tree: SourceTree, directories: readonly string[]): Promise<NamedPaths> {
   const called = new Set(directories)
   const names = new Set<string>()
-  /** The names from words that are clearly paths. */
   const paths = new Set<string>()
-  const outside = new Map<string, OutsidePath>()
+  const outside = new Map<string, OutsidePaths>()
   for (const directory of called) {
     const files = (await tree.files.list(directory)) ?? []
     for (const file of files.filter((each) => getTerraformFileKind(each) === 'module')) {
-      const text = removeHclProse(tree.files.read(joinSourceTreePath(directory, file)) ?? '')
+      const written = tree.files.read(joinSourceTreePath(directory, file)) ?? ''
+      chargeScan(written.length * SCAN_STEPS.character)
+      await pauseScan({})
+      const text = removeHclProse(written)
       for (const [, source = ''] of text.matchAll(LOCAL_SOURCE)) {
         const target = joinSourceTreePath(directory, source)
         // Resources such as `aws_s3_object` have a `source` too.
@@ -79,23 +105,22 @@ async function readNamedPaths(
       const listNames = (all: readonly string[]) => all.flatMap((word) => toNames(word, directory))
       for (const name of listNames(words)) names.add(name)
       for (const name of listNames(words.filter((word) => word.includes('/')))) paths.add(name)
-      for (const each of words.flatMap((word) => toOutsidePath(word, directory) ?? []))
-        outside.set(`${each.path} ${each.isAncestor} ${each.extension}`, each)
+      for (const word of words) addOutsidePath(word, directory, outside)
     }
   }
-  return { called: [...called], names, paths, outside: [...outside.values()] }
+  return { called, names, paths, outside }
 }
 
 /** Each string, and each word with a slash, as in a command or a heredoc. */
 function listPathWords(text: string): string[] {
   const strings = text.split('"').filter((each) => !each.includes('\n'))
   const words = text.split(/[\s"'=;,()]/).filter((each) => each.includes('/'))
-  return [...strings, ...words]
+  return [...new Set([...strings, ...words])]
 }
 
 /** Stands for every file with the pattern's extension, or for all files. */
 function toGlobName(pattern: string): string {
-  return `**/*${/\.\w+$/.exec(pattern)?.[0] ?? ''}`
+  return `**/*${getExtension(pattern)}`
 }
 
 /** What a word names, as in `listSpellings`. Only its first run of literal segments counts. */
@@ -112,14 +137,15 @@ function toNames(word: string, directory: string): string[] {
   return isInModule ? [`/${resolved}`] : [`/${resolved}`, joinSourceTreePath('/', literal).slice(1)]
 }
 
-function toOutsidePath(word: string, directory: string): OutsidePath | undefined {
+function addOutsidePath(word: string, directory: string, outside: Map<string, OutsidePaths>): void {
   const [, relative] = PARENT_PATH.exec(word) ?? []
-  if (relative === undefined) return undefined
+  if (relative === undefined) return
   const segments = relative.split('/')
   const end = segments.findIndex((each) => COMPUTED.test(each))
   const path = joinSourceTreePath(directory, segments.slice(0, end < 0 ? undefined : end).join('/'))
-  const extension = end < 0 ? '' : (/\.\w+$/.exec(relative)?.[0] ?? '')
-  return { path, isAncestor: isInside(`${directory}/`, path), extension }
+  const paths = getOrCompute(outside, path, () => ({ isAncestor: false, extensions: new Set<string>() }))
+  if (path === '' || `${directory}/`.startsWith(`${path}/`)) paths.isAncestor = true
+  else paths.extensions.add(end < 0 ? '' : getExtension(relative))
 }
 
 /** The names of a file below `examples/` or `docs/`, and of its directories. A leading slash stands for the package. */

@@ -1,10 +1,12 @@
 import type { TerraformOrTofu } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
+import { formatProviderAddress } from '../protocol/provider-address.ts'
 import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
 import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
+import { chargeScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
 import { HclFileMissingOrTooLargeError, type SourceDirectory } from './source-tree.ts'
 import { asHclString, CatchableHclError, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
@@ -113,15 +115,14 @@ export interface RequirementScan {
   readonly isGuess?: boolean
   /** The key of the module that is being read, which is empty for the root. Set it to get the keys of calls. */
   readonly key?: string | undefined
-  /** Counts the module calls of this root, because nested calls multiply. */
-  readonly visits: { count: number }
+  readonly budget: ScanBudget
   readonly signal?: AbortSignal | undefined
 }
 
 export function createRequirementScan(
   options: Pick<RequirementScan, 'client' | 'defaultOrigin'> & Partial<RequirementScan>,
 ): RequirementScan {
-  return { optional: false, ...options, requirements: new InitRequirements(), visits: { count: 0 } }
+  return { optional: false, budget: new ScanBudget(), ...options, requirements: new InitRequirements() }
 }
 
 /** Continues a scan for another run of `init`, such as that of one unit of a stack. */
@@ -133,35 +134,68 @@ export function forkRequirementScan(scan: RequirementScan): RequirementScan {
 
 const CHECK_EXPRESSION =
   'Check the expression. If init accepts it, add what it needs to the command by name, and skip its root with --exclude.'
-const MAX_VISITS = 20_000
 
-/** Counts a call. False if the root has made too many, which is reported once. */
-export function tryCountModuleCall({ visits, requirements }: RequirementScan, location: RequirementLocation): boolean {
-  visits.count += 1
-  if (visits.count === MAX_VISITS + 1) {
-    requirements.problems.push({
-      ...location,
-      kind: 'unknown',
-      reason: `its root leads to more than ${MAX_VISITS} calls`,
-    })
+/**
+ * Runs a scan that begins at `start`, or continues there with a fetched module. If the root exceeds its budget, the
+ * scan ends with a problem.
+ */
+export async function scanWithinBudget(
+  start: SourceDirectory,
+  scan: RequirementScan,
+  work: () => Promise<unknown>,
+): Promise<void> {
+  const { budget, requirements } = scan
+  // Only the outermost caller reports it, because an inner one may discard its problems.
+  if (budget.isCurrent) return void (await work())
+  budget.position ??= { file: start.tree.describe(start.path) || '.', line: 1 }
+  budget.notePause()
+  try {
+    await budget.run(work)
+  } catch (error) {
+    if (!(error instanceof ScanBudgetExceededError)) throw error
+    requirements.problems.push(describeExceededBudget(scan))
   }
-  return visits.count <= MAX_VISITS
 }
 
-/** The location for a line of the file at `path`. */
+export function describeExceededBudget({
+  budget,
+  optional,
+  isExtra,
+}: RequirementScan): RequirementScanProblem & RequirementLocation {
+  const { file = '.', line = 1 } = budget.position ?? {}
+  const reason = 'reading stopped here, because its root leads to too many calls, providers and expressions'
+  const remedy =
+    'Look for nested calls that multiply. Add what the root needs to the command by name, and skip it with --exclude.'
+  return { file, line, optional, ...(isExtra && { isExtra }), kind: 'unknown', reason, remedy }
+}
+
+/**
+ * The location for a line of the file at `path`. Whatever a scan adds has a location, so it is charged here.
+ * @throws ScanBudgetExceededError
+ */
 export function createRequirementLocation(
   { tree, path }: SourceDirectory,
   line: number,
   scan: RequirementScan,
 ): RequirementLocation {
-  const optional = scan.optional || tree.files.isOptional?.(path) === true
-  return {
+  const location = {
     file: tree.describe(path),
     line,
-    optional,
+    optional: scan.optional || tree.files.isOptional?.(path) === true,
     ...(scan.isExtra && { isExtra: true }),
     ...(scan.isGuess && { guessedClient: scan.client }),
   }
+  chargeScan(SCAN_STEPS.location + location.file.length * SCAN_STEPS.character)
+  scan.budget.position = location
+  return location
+}
+
+/** @throws ScanBudgetExceededError */
+export function addProviderToScan(provider: InitRequirements['providers'][number], scan: RequirementScan): void {
+  const { source, constraint = '' } = provider
+  scan.budget.chargeLookup(formatProviderAddress(source))
+  chargeScan(constraint.length * SCAN_STEPS.character)
+  scan.requirements.providers.push(provider)
 }
 
 /** @throws `error` if it is not a `HclFileError` */

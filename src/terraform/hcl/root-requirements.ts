@@ -1,8 +1,9 @@
+import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import { scanLockFile } from './lock-file-scan.ts'
 import { scanRootModule } from './module-requirements.ts'
-import type { RequirementScan } from './requirement-scan.ts'
+import { type RequirementScan, scanWithinBudget } from './requirement-scan.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { scanTerraformStack } from './stack-requirements.ts'
 import { scanTerragruntUnit } from './terragrunt/requirements.ts'
@@ -11,9 +12,13 @@ import { scanTerragruntStack } from './terragrunt/stack.ts'
 /**
  * Finds what `init` installs in a root module, a Terraform Stack, or a Terragrunt unit or stack. Anything that cannot
  * be understood is recorded as a problem, and the scan continues.
- * @throws the signal's abort reason
+ * @throws MirrorError `OUT_OF_MEMORY`, or the signal's abort reason
  */
 export async function scanRootRequirements(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
+  await scanWithinBudget(directory, scan, () => scanByFileKinds(directory, scan))
+}
+
+async function scanByFileKinds(directory: SourceDirectory, scan: RequirementScan): Promise<void> {
   const kinds = new Set((await directory.tree.files.list(directory.path))?.map(getTerraformFileKind))
   if (kinds.has('stack')) {
     scan.requirements.clients.add('terraform')
@@ -40,6 +45,7 @@ export async function findTerragruntIncludeOnlyDirs(
   for (const path of parents) {
     for (const name of (await tree.files.list(path)) ?? []) {
       if (getTerraformFileKind(name) !== 'module') continue
+      await yieldToEventLoop()
       const body = tryOrUndefined(() => tree.parse(joinSourceTreePath(path, name), INFRASTRUCTURE))
       if (body?.blocks.some(({ type }) => type in INFRASTRUCTURE) !== false) parents.delete(path)
     }

@@ -1,4 +1,3 @@
-import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { HclModuleFileMerger } from './configuration.ts'
 import { readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
@@ -15,6 +14,7 @@ import {
 } from './module-requirements.ts'
 import { createHclModuleScope } from './module-scope.ts'
 import type { RequirementScan } from './requirement-scan.ts'
+import { pauseScan } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
 import { asHclObject } from './value.ts'
@@ -42,7 +42,7 @@ export async function scanTerraformStack(
       const blocks = body.blocks.filter(({ type }) => DECLARATION_BLOCKS.has(type))
       return readFileDeclarations({ attributes: new Map(), blocks })
     })
-    await yieldToEventLoop(scan)
+    await pauseScan(scan)
   }
   const configuration = merger.merged()
   addDeclaredProvidersToScan(configuration, tree, scan)

@@ -1,9 +1,9 @@
 import { posix } from 'node:path'
-import { yieldToEventLoop } from '../../base/concurrency/event-loop.ts'
 import type { ModuleConfiguration } from './configuration.ts'
 import { isOverrideFile, selectTerraformOrTofuFiles } from './file-names.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import { createRequirementLocation, parseScannedFileOrReport, type RequirementScan } from './requirement-scan.ts'
+import { pauseScan } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { findUnknownBlocksWithSource } from './unknown-blocks.ts'
 
@@ -33,7 +33,7 @@ export async function readSymbolLibrary(
         ...createRequirementLocation(file, each.line, scan),
         isWarning: false,
       })
-    await yieldToEventLoop(scan)
+    await pauseScan(scan)
   }
   return calls
 }

@@ -1,5 +1,6 @@
 import { getOrCompute } from '../../base/get-or-compute.ts'
 import { trackRunnerVariables, useRunnerVariable } from './runner-variables.ts'
+import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
 
 /** The result of an expression. */
 export type HclValue = string | number | boolean | null | readonly HclValue[] | HclObjectValue
@@ -29,6 +30,7 @@ export class CatchableHclError extends HclNotConstantError {}
  * itself.
  */
 export function lazyHclValue<T>(compute: () => T): () => T {
+  chargeScan(SCAN_STEPS.member)
   let known: { readonly value: T; readonly variables: readonly string[] } | undefined
   let isRunning = false
   return () => {

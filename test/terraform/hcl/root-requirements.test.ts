@@ -258,10 +258,3 @@ describe('a Terragrunt stack', () => {
     ])
   })
 })
-
-it('the scan stops and reports a problem after 20,000 nested module calls', async () => {
-  const twice = (n: number) => ['a', 'b'].map((name) => block(`module "${name}"`, `source = "../${n + 1}"`)).join('')
-  const files = Object.fromEntries(Array.from({ length: 40 }, (_, n) => [`${n}/main.tf`, twice(n)]))
-  const needs = await scanRequirements({ ...files, '40/main.tf': '' }, '0')
-  expect(formatScanProblems(needs)).toEqual([expect.stringContaining('more than 20000 calls')])
-})

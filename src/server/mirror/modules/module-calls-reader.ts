@@ -80,7 +80,10 @@ export class ModuleCallsReader {
       const texts = await this.#limit.run(() =>
         readHclFilesFromModuleArchive(blob, shutdown, { onOther: (file) => lfs.add(file) }),
       )
-      return { ...toModuleFiles(texts, `${address} ${version}`, state.subfolder), pointers: lfs.list(texts.values()) }
+      return {
+        ...toModuleFiles(texts, `${address} ${version}`, state.subfolder),
+        pointers: await lfs.list(texts.values()),
+      }
     } catch (error) {
       if (!(error instanceof UnreadableArchive)) throw error
       log.warn({ digest: state.digest, reason: error.message }, 'could not read what a module calls')

@@ -172,7 +172,7 @@ export class PolicyFilter implements CallerPolicyFilter {
     const rules = policies.filter(isPolicyEnforced).flatMap(({ versions }) => versions)
     const narrowed = findExactVersionInConstraint(wanted)
       ? wanted
-      : rules.map((rule) => rule.constraint).reduce(intersectConstraints, wanted)
+      : intersectConstraints([wanted, ...rules.map((rule) => rule.constraint)])
     const version = lowestPossibleVersion(narrowed)
     const isAllowed = version !== undefined && !this.#evaluate(policies, { version }).some(isViolationEnforced)
     return isAllowed && this.allowsAddress(item) ? narrowed : undefined

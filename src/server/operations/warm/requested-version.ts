@@ -37,6 +37,6 @@ export function parseVersionConstraintToWarm(text: string, kind: VersionConstrai
 
 /** Satisfied by versions that satisfy each of `wanted`. */
 export function intersectVersionConstraintsToWarm(wanted: readonly VersionConstraintToWarm[]): VersionConstraintToWarm {
-  const constraint = wanted.reduce((all, each) => intersectConstraints(all, each.constraint), ANY_VERSION)
+  const constraint = intersectConstraints(wanted.map((each) => each.constraint))
   return { text: formatVersionConstraint(constraint) || LATEST_STABLE_VERSION.text, constraint }
 }

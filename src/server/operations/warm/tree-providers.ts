@@ -114,14 +114,12 @@ export class CallTreeProviders {
    * The providers whose version must be chosen. As in clients, a locked version is used if it meets all constraints.
    */
   unlocked(): WarmProviderConstraints[] {
-    const locked = this.locked()
+    const locked = Map.groupBy(this.locked(), ({ address }) => formatProviderAddress(address))
     return [...this.#required].flatMap(([name, { address, constraints, origin }]) => {
       const parsed = Array.from(constraints, (text) => parseVersionConstraintToWarm(text, 'provider'))
       const wanted = [...new Map(parsed.map((each) => [each.text, each])).values()]
       const { constraint } = intersectVersionConstraintsToWarm(wanted)
-      const isLocked = locked.some(
-        (lock) => formatProviderAddress(lock.address) === name && satisfiesConstraint(lock.version, constraint),
-      )
+      const isLocked = locked.get(name)?.some((lock) => satisfiesConstraint(lock.version, constraint))
       return isLocked ? [] : [{ address, wanted, origin }]
     })
   }

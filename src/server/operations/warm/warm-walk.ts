@@ -1,6 +1,7 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isNotFoundAtOriginError } from '../../../base/errors.ts'
 import type { RequirementLocation } from '../../../terraform/hcl/requirement-scan.ts'
+import { chargeScan, pauseScan, SCAN_STEPS } from '../../../terraform/hcl/scan-budget.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
@@ -65,7 +66,7 @@ class WarmWalk {
     await this.#work.each(locks, (lock) =>
       this.#addPackages({ ...lock, platforms, origin: { ...lock, isLocked: true } }, lock),
     )
-    await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
+    await this.#work.each(await this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
     const releases = await this.#listVisibleReleases()
     await warnOfChangedVersions({ releases, modules: walker.used }, this.#work, this.#parts)
@@ -109,7 +110,7 @@ class WarmWalk {
   }
 
   /** The distinct provider requirements of the whole request. */
-  #choices(trees: readonly CallTreeProviders[]): Iterable<Choice> {
+  async #choices(trees: readonly CallTreeProviders[]): Promise<Iterable<Choice>> {
     const { providers, platforms } = this.#request
     const choices = new Map<string, Choice>()
     const add = (choice: Choice): void => {
@@ -120,7 +121,7 @@ class WarmWalk {
     }
     for (const { wanted, ...provider } of providers)
       add({ origin: NO_WARM_REQUIREMENT_LOCATION, ...provider, wanted: [wanted], separable: false })
-    for (const tree of trees)
+    for await (const tree of withEventLoopYields(trees))
       for (const required of tree.unlocked()) add({ ...required, separable: !tree.isRoot, platforms })
     return choices.values()
   }
@@ -129,6 +130,9 @@ class WarmWalk {
     const { address, origin } = provider
     const { versionResolver } = this.#parts
     const { signal, coverage } = this.#work
+    // Every provider becomes an item of the job, which stays in memory.
+    chargeScan(SCAN_STEPS.lookup)
+    await pauseScan(this.#work)
     const all = intersectVersionConstraintsToWarm(wanted)
     const separately = separable && wanted.length > 1
     if (separately) {

@@ -1,5 +1,4 @@
 import { posix } from 'node:path'
-import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { findDefiningExpression, type ScopedHclExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
@@ -11,6 +10,7 @@ import {
   type RequirementScan,
   type RequirementScanProblem,
 } from '../requirement-scan.ts'
+import { pauseScan } from '../scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import {
   asHclObject,
@@ -100,7 +100,7 @@ export async function generateTerragruntFiles(
       })
       if (assumed.cause !== undefined)
         uncertain ??= createUnevaluableHclProblem(block.what, block.origin, assumed.cause)
-      await yieldToEventLoop(scan)
+      await pauseScan(scan)
     }
     outcomes.push(files)
   }

@@ -1,4 +1,3 @@
-import { yieldToEventLoop } from '../../../base/concurrency/event-loop.ts'
 import { TERRAGRUNT_STACK_DIRECTORY } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
 import { evaluateSource } from '../init-environment.ts'
@@ -14,6 +13,7 @@ import {
   type StackLockTarget,
 } from '../requirement-scan.ts'
 import { trackRunnerVariables } from '../runner-variables.ts'
+import { pauseScan } from '../scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
@@ -40,7 +40,7 @@ interface StackNesting {
   /** Terragrunt may delete what the checkout has at the path of the stack. */
   readonly mayBeEmptied: boolean
   /** Shared by all stacks of a root. */
-  readonly used: { instances: number; readonly disabledCalls: { count: number } }
+  readonly used: { instances: number }
 }
 
 interface OpenStack extends StackNesting {
@@ -63,7 +63,7 @@ export async function scanTerragruntStack(
     depth: 1,
     copies: [directory],
     mayBeEmptied: false,
-    used: { instances: 0, disabledCalls: { count: 0 } },
+    used: { instances: 0 },
   },
 ): Promise<void> {
   const visible = new TerragruntVisibleFiles(directory, { isInStack: true, isFetched: generated?.isFetched })
@@ -71,14 +71,16 @@ export async function scanTerragruntStack(
   const file = await openTerragruntFile(directory, 'terragruntStack', visible, scan, generated)
   if (file === undefined) return allowAnyLockFile(stack, scan)
   for (const block of await listBlocks(file, stack, scan)) {
+    await pauseScan(scan)
     const instances = evaluatePlacement(nameOf(block), locationOf(block, stack, scan), stack, scan, () => {
       if (stack.depth > MAX_STACK_DEPTH)
         throw new HclNotConstantError(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
       return expandStackBlock(block.layer, block.body, directory.tree.files.environment, stack.used)
     })
     for (const instance of instances ?? []) {
-      await yieldToEventLoop(scan)
-      await scanInstance(block, instance, stack, instance.isDisabled ? discardRequirements(scan, stack) : scan)
+      await pauseScan(scan)
+      scan.budget.extend()
+      await scanInstance(block, instance, stack, instance.isDisabled ? discardRequirements(scan) : scan)
     }
   }
   if (!stack.placement.isComplete) allowAnyLockFile(stack, scan)
@@ -189,9 +191,9 @@ function allowAnyLockFile({ directory, copies, placement }: OpenStack, scan: Req
 }
 
 /** A disabled unit needs nothing, but its local source is still read. Otherwise that would be taken for a root. */
-function discardRequirements(scan: RequirementScan, { used }: OpenStack): RequirementScan {
+function discardRequirements(scan: RequirementScan): RequirementScan {
   const { called, parents } = scan.requirements
-  return { ...scan, requirements: { ...new InitRequirements(), called, parents }, visits: used.disabledCalls }
+  return { ...scan, requirements: { ...new InitRequirements(), called, parents } }
 }
 
 function nameOf({ type, labels }: StackBlock): string {

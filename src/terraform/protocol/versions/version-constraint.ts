@@ -84,8 +84,8 @@ export function satisfiesConstraint(version: Version, constraint: VersionConstra
   return terms.every((term) => meets(version, term))
 }
 
-export function intersectConstraints(a: VersionConstraint, b: VersionConstraint): VersionConstraint {
-  const terms = [...a[termsOfConstraint], ...b[termsOfConstraint]]
+export function intersectConstraints(constraints: readonly VersionConstraint[]): VersionConstraint {
+  const terms = constraints.flatMap((each) => each[termsOfConstraint])
   return { [termsOfConstraint]: [...new Map(terms.map((term) => [`${term.owner} ${format(term)}`, term])).values()] }
 }
 

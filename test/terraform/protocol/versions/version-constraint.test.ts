@@ -266,7 +266,7 @@ describe('intersectConstraints', () => {
     fc.assert(
       fc.property(constraintText, constraintText, release, (a, b, candidate) => {
         const [left, right] = [parseVersionConstraint(a), parseVersionConstraint(b)]
-        const both = intersectConstraints(left, right)
+        const both = intersectConstraints([left, right])
         expect(satisfiesConstraint(candidate, both)).toBe(
           satisfiesConstraint(candidate, left) && satisfiesConstraint(candidate, right),
         )
@@ -277,10 +277,12 @@ describe('intersectConstraints', () => {
   })
 
   it('matches a pre-release that one constraint names exactly and the other has in its range', () => {
-    const both = intersectConstraints(parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0'))
+    const both = intersectConstraints([parseVersionConstraint('2.0.0-beta.1'), parseVersionConstraint('>= 1.0')])
     expect(newestMatchingVersion(VERSIONS, both)).toBe('2.0.0-beta.1')
-    expect(intersectConstraints(both, both)).toEqual(both)
-    expect(satisfiesConstraint(parseVersionOrThrow('1.0.0'), intersectConstraints(ANY_VERSION, ANY_VERSION))).toBe(true)
+    expect(intersectConstraints([both, both])).toEqual(both)
+    expect(satisfiesConstraint(parseVersionOrThrow('1.0.0'), intersectConstraints([ANY_VERSION, ANY_VERSION]))).toBe(
+      true,
+    )
   })
 })
 

@@ -72,7 +72,7 @@ async function selectNeeded(
 ): Promise<CheckoutPointer[]> {
   const texts = await readConfiguration(files)
   const tree = new SourceTree(createInMemorySourceFileSystem(texts))
-  const pointers = classifyLfsPointers(
+  const pointers = await classifyLfsPointers(
     candidates.map(({ path }) => path),
     texts.values(),
   )
