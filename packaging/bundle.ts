@@ -19,6 +19,7 @@ const PROGRAMS = [
   'src/terramirror.ts',
   'src/client/exec/git-remote-helper.ts',
   'src/client/exec/route-git.ts',
+  'src/server/startup/module-reader-process.ts',
   'src/server/upstream/git/ssh-connect.ts',
   'src/server/upstream/git/launcher/git-launcher.ts',
   'src/terraform/hcl/regex-engine.ts',

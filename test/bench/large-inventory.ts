@@ -104,7 +104,7 @@ async function measurePages(dataDir: string): Promise<BenchReportRow[]> {
     log,
   })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
-  const kinds = createItemDescribers({ providerStore, modules, hashes, read: async () => null })
+  const kinds = createItemDescribers({ providerStore, modules, hashes, read: async () => ({ calls: null }) })
   const listing = new CachedItemLister({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
   const started = inventory.start(

@@ -2,6 +2,7 @@ import { setImmediate } from 'node:timers/promises'
 
 const BUSY_MS = 10
 let yieldedAt = 0
+let lastTurn: Promise<void> = Promise.resolve()
 
 /**
  * Lets other work run, if the process may have been busy for a while.
@@ -12,6 +13,12 @@ export async function yieldToEventLoop({ signal }: { readonly signal?: AbortSign
   if (performance.now() - yieldedAt < BUSY_MS) return
   await setImmediate()
   yieldedAt = performance.now()
+}
+
+/** Resumes each caller in a separate turn of the event loop, so that I/O is handled between their next steps. */
+export function takeEventLoopTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => setImmediate())
+  return lastTurn
 }
 
 /** Lets other work run during a long loop over `items`. Awaiting a value that is already in memory does not. */

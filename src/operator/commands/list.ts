@@ -16,7 +16,7 @@ import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
-import type { AdminClient } from '../api/client.ts'
+import type { AdminClient, AdminListPage } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { pageCachedAndInHouseItems, toItemJsonRow } from '../cached-items.ts'
 import { printPaginatedList } from '../paginated-list.ts'
@@ -131,7 +131,7 @@ async function list(command: Command, text: string | undefined, options: Options
     await printPaginatedList(pages, { ...paging, columns: repositoryColumns, empty: `no such repository ${cached}` })
   } else if (modules) {
     const pages = pageCachedAndInHouseItems(client, { path: ['modules'], query, schema: CachedModulePage })
-    await printPaginatedList(pages, {
+    await printPaginatedList(mentionUnreadModules(pages), {
       ...paging,
       columns: moduleColumns,
       toJson: toItemJsonRow,
@@ -146,6 +146,20 @@ async function list(command: Command, text: string | undefined, options: Options
       empty: `no such package ${cached}`,
     })
     if (!json) await mentionOtherKinds(client, options)
+  }
+}
+
+/** Prints one notice for each reason that a page has, because a reason can apply to hundreds of modules. */
+async function* mentionUnreadModules(
+  pages: AsyncIterable<AdminListPage<ListedModule>>,
+): AsyncGenerator<AdminListPage<ListedModule>> {
+  for await (const page of pages) {
+    const unread = page.items.filter(({ calls, callsProblem }) => calls === null && callsProblem !== undefined)
+    for (const [problem, [first, ...others]] of Map.groupBy(unread, ({ callsProblem }) => callsProblem)) {
+      const more = others.length > 0 ? ` and ${others.length} more` : ''
+      printNotice(`the dependencies of ${first?.item}${more} are unknown: ${problem}`)
+    }
+    yield page
   }
 }
 

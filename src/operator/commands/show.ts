@@ -102,7 +102,7 @@ function formatPackage(cached: CachedPackage): string[] {
 }
 
 function formatModule(cached: CachedModule): string[] {
-  const { calls } = cached
+  const { calls, callsProblem } = cached
   const name = ({ source, version }: { source: string; version: string | null }) =>
     version === null ? source : `${source} ${version}`
   return formatTerminalLabeledValues([
@@ -111,9 +111,10 @@ function formatModule(cached: CachedModule): string[] {
     ['sha-256', cached.digest],
     ['from', cached.source],
     ['revision', cached.revision],
-    ['calls', calls === null ? 'unknown: its files were not read' : calls.modules.map(name)],
+    ['calls', calls === null ? `unknown: ${callsProblem ?? 'its files were not read'}` : calls.modules.map(name)],
     ['calls, not mirrored', calls?.otherSources ?? []],
     ['providers', calls?.providers.map(name) ?? []],
+    ['may be incomplete', calls === null || callsProblem === undefined ? [] : [callsProblem]],
     ...usageRows(cached),
   ])
 }

@@ -120,7 +120,7 @@ function createCatalog(
   parts: MirrorInfrastructure & MirrorUseCases,
   repositories: RepositoryOperations | undefined,
 ): Catalog {
-  const { blobs, pins, moduleStore, calls, sources, inHouse, kinds, fleet, now } = parts
+  const { blobs, pins, moduleStore, moduleReader, sources, inHouse, kinds, fleet, now } = parts
   const listing = fleet?.inventory ?? new CachedItemLister(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
@@ -133,7 +133,7 @@ function createCatalog(
     moduleDocs: createModuleDocsReader({
       moduleStore,
       blobs,
-      calls,
+      moduleReader,
       upstreamFor: ({ address }) => inHouse.find(address.hostname)?.modules,
       obtain: fleet && (({ address, version }, signal) => kinds.module.at(address).restore({ version }, signal)),
     }),

@@ -34,6 +34,7 @@ import { openServerStateDirectory } from '../store/disk/state-directory.ts'
 import { EvictionSafeBlobStore } from '../store/eviction-safe-blob-store.ts'
 import type { InstanceStateStore } from '../store/state-store.ts'
 import { VerifyingBlobStore } from '../store/verifying-blob-store.ts'
+import { createModuleReader } from './module-reader.ts'
 import type { ServerOptions } from './server-options.ts'
 
 interface StorageParts {
@@ -150,7 +151,8 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     isInUse: (digest) => holds.isHeld(digest),
     log,
   })
-  const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
+  const moduleReader = createModuleReader(shutdown, log)
+  const calls = new ModuleCallsReader({ records, blobs, moduleReader, shutdown, now, log })
   const hasSeed = config.seed !== undefined
   // The records of an earlier seed must stay true, because the setting can return.
   const needsPurges = hasSeed || (await PurgeRecordStore.existsIn(records))
@@ -176,6 +178,7 @@ export async function openItemCache(parts: StorageParts & ServerDiskStorage, ope
     moduleStore,
     itemRecords,
     hashes,
+    moduleReader,
     calls,
     removal,
     evictor,

@@ -28,7 +28,7 @@ export interface RenderedMarkdown {
 
 /**
  * Renders Markdown and its harmless HTML. The output is safe for any input, but the time is unbounded, so use
- * `renderReadme` for untrusted text.
+ * `ModuleReader` for untrusted text.
  * @throws RangeError if the result would be too large
  */
 export function renderMarkdown(text: string, options: SanitizeHtmlOptions): RenderedMarkdown {

@@ -1,4 +1,3 @@
-import { setImmediate as nextTurn } from 'node:timers/promises'
 import { isOverrideFile, selectTerraformOrTofuFiles } from './file-names.ts'
 import { type HclAttribute, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
@@ -10,6 +9,9 @@ const MAX_TOTAL_LENGTH = 2_000_000
 const MAX_ENTRIES = 1_000
 /** A name, type, default or description is cut off here. */
 const MAX_TEXT_LENGTH = 2_000
+/** For the texts of all inputs, and again of all outputs. It bounds the time to render a page. */
+const MAX_LIST_LENGTH = 500_000
+const MAX_PROBLEMS = 10
 const MAX_DEPTH = 12
 /** A list or object that is longer than this gets a line for each element. */
 const LINE_LENGTH = 40
@@ -38,11 +40,8 @@ export interface ModuleInterface {
   readonly problems: readonly string[]
 }
 
-/**
- * Reads the files of one directory, by name. The text of a file that is too large is undefined. Yields to the event
- * loop between files.
- */
-export async function readModuleInterface(files: ReadonlyMap<string, string | undefined>): Promise<ModuleInterface> {
+/** Reads the files of one directory, by name. The text of a file that is too large is undefined. */
+export function readModuleInterface(files: ReadonlyMap<string, string | undefined>): ModuleInterface {
   const blocks = { variable: new Map<string, Partial<ModuleInput>>(), output: new Map<string, Partial<ModuleInput>>() }
   const problems = new Set<string>()
   const names = selectTerraformOrTofuFiles([...files.keys()], 'module', 'tofu')
@@ -50,11 +49,10 @@ export async function readModuleInterface(files: ReadonlyMap<string, string | un
   for (const name of names.sort((a, b) => Number(isOverrideFile(a)) - Number(isOverrideFile(b)))) {
     const text = files.get(name)
     if (text === undefined || length + text.length > MAX_TOTAL_LENGTH) {
-      problems.add(`${name} was not read, because the module is too large.`)
+      problems.add(`${truncate(name)} was not read, because the module is too large.`)
       continue
     }
     length += text.length
-    await nextTurn()
     try {
       for (const { type, labels, body } of parseHclOrJson(name, text, SCHEMA).blocks) {
         const [label] = labels
@@ -67,16 +65,40 @@ export async function readModuleInterface(files: ReadonlyMap<string, string | un
     } catch (error) {
       if (!(error instanceof HclFileError)) throw error
       problems.add(
-        `${name}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${truncate(error.message)}.`,
+        `${truncate(name)}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${truncate(error.message)}.`,
       )
     }
   }
-  const [inputs, outputs] = [withDefaults(blocks.variable), withDefaults(blocks.output)]
-  return {
-    inputs: inputs.sort((a, b) => Number(a.default !== undefined) - Number(b.default !== undefined)),
-    outputs: outputs.map(({ name, description, isSensitive }) => ({ name, description, isSensitive })),
-    problems: [...problems],
+  const inputs = withDefaults(blocks.variable)
+  inputs.sort((a, b) => Number(a.default !== undefined) - Number(b.default !== undefined))
+  const outputs = withDefaults(blocks.output).map(({ name, description, isSensitive }) => ({
+    name,
+    description,
+    isSensitive,
+  }))
+  return limitSize({ inputs, outputs, problems: [...problems] })
+}
+
+function limitSize(all: ModuleInterface): ModuleInterface {
+  const shown = { inputs: takeWhileShort(all.inputs), outputs: takeWhileShort(all.outputs) }
+  const problems = all.problems.slice(0, MAX_PROBLEMS)
+  if (all.problems.length > MAX_PROBLEMS)
+    problems.push(`${all.problems.length - MAX_PROBLEMS} more problems are not shown.`)
+  for (const list of ['inputs', 'outputs'] as const) {
+    if (shown[list].length < all[list].length)
+      problems.push(
+        `Only ${shown[list].length} of ${all[list].length} ${list} are shown, because their texts are too long.`,
+      )
   }
+  return { ...shown, problems }
+}
+
+function takeWhileShort<T extends ModuleOutput>(entries: readonly T[]): readonly T[] {
+  let length = 0
+  return entries.filter((entry) => {
+    length += Object.values(entry).join('').length
+    return length <= MAX_LIST_LENGTH
+  })
 }
 
 /** Only what the block sets, because an override file changes nothing else. */

@@ -49,7 +49,7 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
       moduleLists,
       moduleArchives,
       moduleRecorder: module.recorder,
-      calls: { read: async () => null },
+      calls: { read: async () => ({ calls: null }) },
       sharedModules: undefined,
       openPackedModule: notUsed,
     }),

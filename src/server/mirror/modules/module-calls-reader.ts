@@ -1,12 +1,11 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
 import { type LfsPointer, LfsPointerFinder } from '../../../terraform/hcl/lfs-pointers.ts'
 import { listPublishedDirectories } from '../../../terraform/hcl/module-configuration.ts'
-import { scanModuleOrLibrary } from '../../../terraform/hcl/module-requirements.ts'
-import { createRequirementScan, type InitRequirements } from '../../../terraform/hcl/requirement-scan.ts'
 import {
   createInMemorySourceFileSystem,
   getSourceTreeParentPath,
@@ -14,25 +13,33 @@ import {
   type SourceDirectory,
   SourceTree,
 } from '../../../terraform/hcl/source-tree.ts'
-import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
 import { readHclFilesFromModuleArchive, UnreadableArchive } from './configuration-files.ts'
 import {
   currentCachedModuleCallsSchema,
   MODULE_READER_STAMP,
-  type ModuleDependencySummary,
+  type ModuleCallsResult,
   ModuleWalksRecord,
-  summarizeModuleDependencies,
 } from './module-calls.ts'
+import { createModuleReadQueue, MODULE_REFUSAL_MS, type ModuleReader, type ModuleReadResult } from './module-reader.ts'
 import type { ModuleRecord } from './module-record.ts'
+
+const NOT_READ_YET: ModuleCallsResult = { calls: null, problem: 'the mirror has not read it yet; try again' }
+
+/** The content of a `calls` record. */
+interface RecordedCalls extends ModuleCallsResult {
+  readonly subfolder: string
+  readonly retryAt?: number | undefined
+}
 
 export interface ModuleCallsReaderParts {
   readonly records: RecordStore
   readonly blobs: BlobStore
+  readonly moduleReader: Pick<ModuleReader, 'readCalls'>
   readonly shutdown: AbortSignal
+  readonly now: () => number
   readonly log: Log
 }
 
@@ -53,13 +60,14 @@ export type ReadableModule = Pick<ModuleRecord, 'address' | 'version' | 'state'>
 /** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
 export class ModuleCallsReader {
   readonly #parts: ModuleCallsReaderParts
-  readonly #known = new LRUCache<
-    string,
-    { readonly subfolder: string; readonly calls: ModuleDependencySummary | null }
-  >({
+  readonly #known = new LRUCache<string, RecordedCalls>({
     max: 1_000,
+    maxSize: 4_000_000,
+    sizeCalculation: (recorded) => JSON.stringify(recorded).length,
   })
-  readonly #reading = new SingleFlight<ModuleDependencySummary | null>()
+  readonly #reading = new SingleFlight<ModuleCallsResult>()
+  /** For `read`, which holds the files of an archive until the reader has responded. */
+  readonly #queue = createModuleReadQueue()
   /** One archive at a time, because unpacking keeps the CPU busy, and clients come first. */
   readonly #limit = new ConcurrencyLimit(1)
 
@@ -92,19 +100,20 @@ export class ModuleCallsReader {
   }
 
   /**
-   * What Terraform installs for the published directories of a cached module. Null if the files cannot be read.
+   * What Terraform installs for the published directories of a cached module. After `deadline`, it returns only what is
+   * already recorded.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  async read(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
+  async read(record: ReadableModule, deadline?: AbortSignal): Promise<ModuleCallsResult> {
     const { digest, subfolder } = record.state
-    const known = this.#known.get(digest)
-    if (known?.subfolder === subfolder) return known.calls
-    return await this.#reading.run(`${digest} ${subfolder}`, () => this.#load(record)).done
-  }
-
-  /** Like `read`, for the configuration files of a version that is not cached. Records nothing. */
-  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleVersionId): Promise<ModuleDependencySummary> {
-    return this.#summarize(toModuleFiles(texts, formatModuleVersionId(id), ''))
+    const recorded = await this.#findRecorded(record)
+    if (recorded !== undefined) return recorded
+    if (deadline?.aborted) return NOT_READ_YET
+    const reading = this.#reading.run(`${digest} ${subfolder}`, () => this.#readAndRecord(record))
+    return await awaitUnlessAborted(reading.done, deadline).catch((error: unknown) => {
+      if (error !== deadline?.reason) throw error
+      return NOT_READ_YET
+    })
   }
 
   /** @throws MirrorError `STORAGE_FAILED` */
@@ -130,29 +139,43 @@ export class ModuleCallsReader {
     for (const kind of ['calls', 'tofu-calls', 'walks']) await this.#parts.records.delete([kind, digest])
   }
 
-  async #load(record: ModuleRecord): Promise<ModuleDependencySummary | null> {
-    const { records } = this.#parts
-    const { digest, subfolder } = record.state
-    let stored = currentCachedModuleCallsSchema.safeParse(await records.get(['calls', digest])).data
-    if (stored?.subfolder !== subfolder) {
-      const files = await this.open(record)
-      if (files === undefined) return null
-      stored = { ...MODULE_READER_STAMP, subfolder, calls: files && (await this.#summarize(files)) }
-      await records.put(['calls', digest], stored)
-    }
-    this.#known.set(digest, stored)
-    return stored.calls
+  async #findRecorded({ state: { digest, subfolder } }: ReadableModule): Promise<ModuleCallsResult | undefined> {
+    const { records, now } = this.#parts
+    const recorded =
+      this.#known.get(digest) ?? currentCachedModuleCallsSchema.safeParse(await records.get(['calls', digest])).data
+    if (recorded?.subfolder !== subfolder) return undefined
+    const { calls, problem, retryAt = Number.POSITIVE_INFINITY } = recorded
+    if (retryAt <= now()) return undefined
+    this.#known.set(digest, recorded)
+    return { calls, problem }
   }
 
-  async #summarize({ tree, published }: CachedModuleHclFiles): Promise<ModuleDependencySummary> {
-    const { shutdown: signal } = this.#parts
-    const entries: InitRequirements[] = []
-    for (const path of published) {
-      const scan = createRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
-      await scanModuleOrLibrary({ tree, path }, scan)
-      entries.push(scan.requirements)
+  async #readAndRecord(record: ReadableModule): Promise<ModuleCallsResult> {
+    const { records, now } = this.#parts
+    const { digest, subfolder } = record.state
+    const result = await this.#queue(() => this.#readArchive(record))
+    const isFailure = !('value' in result)
+    if (isFailure && !result.isLasting) return { calls: null, problem: result.problem }
+    const recorded: RecordedCalls = isFailure
+      ? { subfolder, calls: null, problem: result.problem, retryAt: now() + MODULE_REFUSAL_MS }
+      : { subfolder, ...result.value }
+    await records.put(['calls', digest], { ...MODULE_READER_STAMP, ...recorded })
+    this.#known.set(digest, recorded)
+    return { calls: recorded.calls, problem: recorded.problem }
+  }
+
+  async #readArchive({ address, version, state }: ReadableModule): Promise<ModuleReadResult<ModuleCallsResult>> {
+    const { blobs, moduleReader, shutdown, log } = this.#parts
+    await using blob = await blobs.open(state.digest)
+    if (blob === undefined) return { problem: 'its archive is no longer cached', isLasting: false }
+    try {
+      const files = await readHclFilesFromModuleArchive(blob, shutdown, {})
+      return await moduleReader.readCalls(`${address} ${version}`, files, state.subfolder)
+    } catch (error) {
+      if (!(error instanceof UnreadableArchive)) throw error
+      log.warn({ digest: state.digest, reason: error.message }, 'could not read what a module calls')
+      return { problem: error.message, isLasting: true }
     }
-    return summarizeModuleDependencies(entries)
   }
 }
 

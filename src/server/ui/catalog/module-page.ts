@@ -1,10 +1,11 @@
-import { html } from 'hono/html'
+import { html, raw } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
-import type { DeepReadonly } from '../../../admin-api/common.ts'
-import type { CachedModuleDependencies } from '../../../admin-api/inventory.ts'
+import type { CachedModule } from '../../../admin-api/inventory.ts'
+import { takeEventLoopTurn } from '../../../base/concurrency/event-loop.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import type { ModuleCallsResult } from '../../mirror/modules/module-calls.ts'
 import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
-import type { ModuleDocs } from '../../operations/catalog/module-docs.ts'
+import type { ModuleDocs, ModuleReadme } from '../../operations/catalog/module-docs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   renderBreakableName,
@@ -25,10 +26,8 @@ import {
   toTerraformIdentifier,
 } from './address-facts.ts'
 import { buildCatalogUrl, type CatalogPageContext } from './catalog-page-context.ts'
-import { renderReadme } from './readme.ts'
 
 const MAX_DEPENDENCIES = 50
-const MAX_PROBLEMS = 10
 const MAX_SNIPPET_INPUTS = 20
 
 type ModuleOutput = ModuleDocs['outputs'][number]
@@ -43,10 +42,10 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
     (docs) => ({ docs, failure: undefined }),
     (error: unknown) => ({ docs: undefined, failure: renderErrorNotice(context.report(error)) }),
   )
-  const readme = docs?.readme
-    ? html`<div class="prose">${await renderReadme(docs.readme)}</div>`
-    : html`<p class="soft">This version has no README.</p>`
-  const calls = details?.calls ?? docs?.calls
+  const calls = details ? toCallsResult(details) : docs?.dependencies
+  const dependencyList = calls && (await dependencies(context, calls))
+  // Views of one module get their data at the same moment, and a large page takes tens of milliseconds.
+  await takeEventLoopTurn()
   const code = `module "${toTerraformIdentifier(cached.path.split('/')[1] ?? '')}" {\n  source  = "${source}"\n  version = "${constraint}"\n${formatRequiredInputs(docs)}}\n`
   const sections = [...(docs ? ['Inputs', 'Outputs'] : []), ...(calls ? ['Dependencies'] : []), 'Versions']
   const facts = {
@@ -67,10 +66,24 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && prettyBytes(item.size) },
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${renderSection('README', `Version ${version}`, failure ?? readme)}
+${renderSection('README', `Version ${version}`, failure ?? renderReadme(docs?.readme))}
 ${docs && documentation(docs, version)}
-${calls && renderSection('Dependencies', `Version ${version}`, await dependencies(context, calls))}
+${dependencyList && renderSection('Dependencies', `Version ${version}`, dependencyList)}
 ${renderSection('Versions', '', html`${versionTable}${footer}`)}`
+}
+
+/** The rows of a fleet's bucket have neither calls nor a problem. */
+function toCallsResult({ calls, callsProblem }: CachedModule): ModuleCallsResult | undefined {
+  return calls === null && callsProblem === undefined ? undefined : { calls, problem: callsProblem }
+}
+
+function renderReadme(readme: ModuleReadme | undefined): HtmlMarkup {
+  if (readme === undefined) return html`<p class="soft">This version has no README.</p>`
+  if ('html' in readme) return html`<div class="prose">${raw(readme.html)}</div>`
+  if (readme.text === '') return html`<p class="note">The README cannot be shown: ${readme.problem}.</p>`
+  // The `html` template, or a string as the pattern, would create an object for each character that is escaped.
+  const escaped = readme.text.replaceAll(/&/g, '&amp;').replaceAll(/</g, '&lt;')
+  return html`<div class="prose"><p class="note">This README is shown as plain text, because ${readme.problem}.</p><pre class="plain">${raw(escaped)}</pre></div>`
 }
 
 /** As comments, so that the snippet stays valid. A name that is no identifier could add code to it. */
@@ -82,15 +95,15 @@ function formatRequiredInputs(docs: ModuleDocs | undefined): string {
   return lines.length === 0 ? '' : `\n  # Required inputs:\n${lines.join('')}`
 }
 
-async function dependencies(
-  context: CatalogPageContext,
-  calls: DeepReadonly<CachedModuleDependencies>,
-): Promise<HtmlMarkup> {
+async function dependencies(context: CatalogPageContext, { calls, problem }: ModuleCallsResult): Promise<HtmlMarkup> {
+  if (calls === null)
+    return html`<p class="note">The dependencies of this module are unknown: ${problem}. You can still install it.</p>`
+  const caveat = problem !== undefined && html`<p class="note">Some dependencies may be missing here: ${problem}.</p>`
   const wanted = [
     ...calls.providers.map((call) => ({ ...call, kind: 'provider' as const })),
     ...calls.modules.map((call) => ({ ...call, kind: 'module' as const })),
   ]
-  if (wanted.length === 0) return html`<p class="soft">It needs no providers and no registry modules.</p>`
+  if (wanted.length === 0) return caveat || html`<p class="soft">It needs no providers and no registry modules.</p>`
   const rows = []
   for (const call of wanted.slice(0, MAX_DEPENDENCIES)) {
     const found = await context.catalog.find(context.viewer, call.kind, call.source)
@@ -105,7 +118,7 @@ async function dependencies(
     { title: 'Kind', cell: ({ kind }) => kind },
     { title: 'Versions', cell: ({ version }) => (version === null ? 'any' : html`<code>${version}</code>`) },
   ])
-  return html`${list}${wanted.length > rows.length && html`<p class="note">${wanted.length - rows.length} more are not shown.</p>`}`
+  return html`${list}${wanted.length > rows.length && html`<p class="note">${wanted.length - rows.length} more are not shown.</p>`}${caveat}`
 }
 
 function documentation(docs: ModuleDocs, version: Version): HtmlMarkup {
@@ -126,7 +139,7 @@ function documentation(docs: ModuleDocs, version: Version): HtmlMarkup {
     { title: 'Name', cell: (output) => name(output) },
     { title: 'Description', cell: description },
   ])
-  const problems = docs.problems.slice(0, MAX_PROBLEMS).map((text) => html`<p class="note">${text}</p>`)
+  const problems = docs.problems.map((text) => html`<p class="note">${text}</p>`)
   const orNone = (count: number, list: HtmlMarkup, what: string): HtmlMarkup =>
     html`<div class="interface">${count > 0 ? list : problems.length === 0 && html`<p class="soft">This version has no ${what}.</p>`}${problems}</div>`
   return html`${renderSection('Inputs', `Version ${version}`, orNone(docs.inputs.length, inputs, 'inputs'))}

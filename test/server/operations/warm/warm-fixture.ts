@@ -14,6 +14,7 @@ import { BackgroundJobService } from '../../../../src/server/operations/jobs/bac
 import type { ReadonlyJob, ReadonlyJobItem } from '../../../../src/server/operations/jobs/job.ts'
 import { CacheWarmer, type CacheWarmerParts } from '../../../../src/server/operations/warm/warm.ts'
 import type { WarmJobRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { createModuleReader } from '../../../../src/server/startup/module-reader.ts'
 import type { ModuleFileTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
 import type {
   ProviderUpstream,
@@ -201,7 +202,8 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
     freshness: () => testFreshness,
   })
   const modules = new ModuleService({ ...single, lists, archives, usage: { touch: () => undefined } })
-  const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
+  const moduleReader = createModuleReader(shutdown.signal, log)
+  const calls = new ModuleCallsReader({ records, blobs, moduleReader, shutdown: shutdown.signal, now: Date.now, log })
   const warm = new CacheWarmer({
     ...STUB_WARMER_PARTS,
     sources: single.sources,
