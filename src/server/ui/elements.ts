@@ -1,4 +1,4 @@
-import { html } from 'hono/html'
+import { html, raw } from 'hono/html'
 import type { ErrorResponseBody } from '../http/responses/error-response.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { formatAsSentence } from './format.ts'
@@ -93,9 +93,17 @@ export function updateQueryString({ searchParams }: URL, changes: Readonly<Recor
   return `?${new URLSearchParams(all.filter(([, value]) => value !== ''))}`
 }
 
+/**
+ * Escapes the content of an element, but not an attribute. The `html` template, or a string as the pattern, would
+ * create an object for each character that is escaped.
+ */
+export function escapeLongText(text: string): HtmlMarkup {
+  return raw(text.replaceAll(/&/g, '&amp;').replaceAll(/</g, '&lt;').replaceAll(/>/g, '&gt;'))
+}
+
 /** Allows a line break after each slash. */
 export function renderBreakableName(name: string): HtmlMarkup {
-  return html`${name.split(/(?<=\/)/).map((part, index) => html`${index > 0 && html`<wbr>`}${part}`)}`
+  return raw(String(escapeLongText(name)).replaceAll(/\/(?!$)/g, '/<wbr>'))
 }
 
 const STATES = { good: 'ok dot', warning: 'warn square', bad: 'bad square', open: 'off ring', none: 'off dash' }

@@ -36,7 +36,7 @@ test.each([
 ])('a README whose %s expand too much is shown as escaped text, beside the inputs', async (name, readme) => {
   const view = await cacheModule(name, { 'README.md': `<script>\n\n</script>\n\n${readme}` })
   const { html, text } = await view()
-  expect(html).toMatch(/too large or too complex.<\/p><pre class="plain">&lt;script>[^<]+<\/pre>/)
+  expect(html).toMatch(/too large or too complex.<\/p><pre class="plain">&lt;script&gt;[^<]+<\/pre>/)
   expect(text).toContain(`${name}_input`)
 })
 
@@ -59,6 +59,15 @@ test('a page is complete again as soon as the process that reads modules works a
   expect((await view()).text.match(/has ended \(SIGKILL\); try again/g)).toHaveLength(4)
   run.mockRestore()
   expect((await view()).html).toMatch(/<strong>Bold<\/strong>.*ordinary_input.*needs no providers/s)
+})
+
+test('names, descriptions, defaults and sources are escaped', async () => {
+  const view = await cacheModule('markup', {
+    'a.tf': 'variable "<i>" {\n description = "<i>&"\n default = "<i>"\n}\nmodule "a" { source = "a/b/c//<i>" }',
+  })
+  const { html } = await view()
+  expect(html).toMatch(/&lt;i&gt;.*&lt;i&gt;&amp;.*"&lt;i&gt;".*c\/<wbr>\/<wbr>&lt;i&gt;/s)
+  expect(html).not.toContain('<i>')
 })
 
 test('a module whose calls cannot be read does not look like one without dependencies', async () => {

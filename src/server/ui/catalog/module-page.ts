@@ -8,6 +8,7 @@ import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
 import type { ModuleDocs, ModuleReadme } from '../../operations/catalog/module-docs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
+  escapeLongText,
   renderBreakableName,
   renderErrorNotice,
   renderHtmlTable,
@@ -81,9 +82,7 @@ function renderReadme(readme: ModuleReadme | undefined): HtmlMarkup {
   if (readme === undefined) return html`<p class="soft">This version has no README.</p>`
   if ('html' in readme) return html`<div class="prose">${raw(readme.html)}</div>`
   if (readme.text === '') return html`<p class="note">The README cannot be shown: ${readme.problem}.</p>`
-  // The `html` template, or a string as the pattern, would create an object for each character that is escaped.
-  const escaped = readme.text.replaceAll(/&/g, '&amp;').replaceAll(/</g, '&lt;')
-  return html`<div class="prose"><p class="note">This README is shown as plain text, because ${readme.problem}.</p><pre class="plain">${raw(escaped)}</pre></div>`
+  return html`<div class="prose"><p class="note">This README is shown as plain text, because ${readme.problem}.</p><pre class="plain">${escapeLongText(readme.text)}</pre></div>`
 }
 
 /** As comments, so that the snippet stays valid. A name that is no identifier could add code to it. */
@@ -123,10 +122,10 @@ async function dependencies(context: CatalogPageContext, { calls, problem }: Mod
 
 function documentation(docs: ModuleDocs, version: Version): HtmlMarkup {
   const name = (entry: ModuleOutput, isRequired = false): HtmlMarkup =>
-    html`<code>${entry.name}</code>${isRequired && html` <small>required</small>`}${entry.isSensitive && html` <small>sensitive</small>`}`
-  const description = ({ description }: ModuleOutput) => description && html`<p>${description}</p>`
+    html`<code>${escapeLongText(entry.name)}</code>${isRequired && html` <small>required</small>`}${entry.isSensitive && html` <small>sensitive</small>`}`
+  const description = ({ description }: ModuleOutput) => description && html`<p>${escapeLongText(description)}</p>`
   const source = (label: string, code: string | undefined) =>
-    code && html`<dt>${label}</dt><dd><code>${code}</code></dd>`
+    code && html`<dt>${label}</dt><dd><code>${escapeLongText(code)}</code></dd>`
   const inputs = renderHtmlTable('Inputs, the required ones first', docs.inputs, [
     { title: 'Name', cell: (input) => name(input, input.default === undefined) },
     {
