@@ -9,7 +9,7 @@ const MAX_TOTAL_LENGTH = 2_000_000
 const MAX_ENTRIES = 1_000
 /** A name, type, default or description is cut off here. */
 const MAX_TEXT_LENGTH = 2_000
-/** For the texts of all inputs, and again of all outputs. It bounds the time to render a page. */
+/** For the texts of all inputs, and again of all outputs, when they are escaped. It bounds the cost of a page. */
 const MAX_LIST_LENGTH = 500_000
 const MAX_PROBLEMS = 10
 const MAX_DEPTH = 12
@@ -96,7 +96,7 @@ function limitSize(all: ModuleInterface): ModuleInterface {
 function takeWhileShort<T extends ModuleOutput>(entries: readonly T[]): readonly T[] {
   let length = 0
   return entries.filter((entry) => {
-    length += Object.values(entry).join('').length
+    length += Object.values(entry).join('').replaceAll(/[&<>]/g, '&amp;').length
     return length <= MAX_LIST_LENGTH
   })
 }

@@ -63,11 +63,11 @@ test('a page is complete again as soon as the process that reads modules works a
 
 test('names, descriptions, defaults and sources are escaped', async () => {
   const view = await cacheModule('markup', {
-    'a.tf': 'variable "<i>" {\n description = "<i>&"\n default = "<i>"\n}\nmodule "a" { source = "a/b/c//<i>" }',
+    'a.tf': 'variable "<q>" {\n description = "<q>&"\n default = "<q>"\n}\nmodule "a" { source = "a/b/c//<q>" }',
   })
   const { html } = await view()
-  expect(html).toMatch(/&lt;i&gt;.*&lt;i&gt;&amp;.*"&lt;i&gt;".*c\/<wbr>\/<wbr>&lt;i&gt;/s)
-  expect(html).not.toContain('<i>')
+  expect(html).toMatch(/&lt;q&gt;.*&lt;q&gt;&amp;.*"&lt;q&gt;".*c\/<wbr>\/<wbr>&lt;q&gt;/s)
+  expect(html).not.toContain('<q>')
 })
 
 test('a module whose calls cannot be read does not look like one without dependencies', async () => {

@@ -71,6 +71,7 @@ test('1,000 documented inputs are shown whole, and longer texts or many problems
   const blocks = (type: string, length: number) =>
     Array.from({ length: 1_000 }, (_, n) => `${type} "v${n}" { description = "${'x'.repeat(length)}" }`).join('\n')
   expect(read({ 'a.tf': blocks('variable', 400) })).toMatchObject({ inputs: { length: 1_000 }, problems: [] })
+  expect(read({ 'a.tf': blocks('variable', 400).replaceAll('x', '&') }).inputs.length).toBeLessThan(300)
   const broken = Object.fromEntries(Array.from({ length: 30 }, (_, n) => [`b${n}.tf`, '{']))
   const files = { ...broken, 'in.tf': blocks('variable', 900), 'out.tf': blocks('output', 900) }
   const { inputs, outputs, problems } = read(files)
