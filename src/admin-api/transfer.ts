@@ -33,11 +33,7 @@ export const ImportQuery = z.strictObject({
  */
 export const SIGNED_IMPORT_TIMEOUT_MS = 6 * 3_600_000
 
-/** The time to match a pattern grows exponentially with its wildcards. */
-const pinSetPattern = z
-  .string()
-  .max(100)
-  .refine((pattern) => pattern.split('*').length <= 4, { error: 'expected at most three wildcards' })
+const pinSetPattern = z.string().max(100)
 
 /** `GET /export`: selects the cached items that match all conditions. */
 export const ExportQuery = z.strictObject({

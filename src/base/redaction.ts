@@ -13,6 +13,8 @@
 
 const MAX_SEGMENT = 150
 const MAX_SOURCE = 1_000
+/** Without the query, which is long in a presigned URL. Parsing a host that is not ASCII takes quadratic time. */
+const MAX_PARSED_ADDRESS = 4_096
 
 /** A mirror's token in a path, and the signature of its links. */
 const MIRROR_SECRET =
@@ -84,7 +86,7 @@ const PATHS_WITH_AT = [
   // A ref below a domain, as in `net@main/`.
   /^([\w-]+\.[\w.-]+\/[^@?]*)@(?=[\w-]+\/(?![^?]*\.git\b))/,
   // A directory of a repository.
-  /(\.git\/\/[^@?]*)@/,
+  /(\.git\/\/(?:(?!\.git\/\/)[^@?])*)@/,
 ]
 const SCHEME = /^(?:[a-z\d]{2,5}::)?[a-z][\w+]*:\/\//i
 const QUERY = /^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s
@@ -102,7 +104,8 @@ export function redactSource(text: string, format: (url: URL) => string = redact
   // Without a scheme, only `git@host:path` has a user. A long one is more likely a token.
   const written = scheme ? rest : rest.replace(/^[\w.-]{1,19}@([\w.-]+):/, '$1/')
   const address = written.replace(QUERY, '$1')
-  const url = isAmbiguous(written) ? null : URL.parse((scheme || 'ssh://') + address)
+  const isParsable = address.length <= MAX_PARSED_ADDRESS && !isAmbiguous(written)
+  const url = isParsable ? URL.parse((scheme || 'ssh://') + address) : null
   if (url === null || (!scheme && /^\/*(?!\/)[^/]*@/.test(address)))
     return getter + scheme + hideRandom(redactInput(rest, MAX_SOURCE))
   return getter + (scheme ? format(url) : redactSecrets(rest.replace(/[?#].*/s, ''))).slice(0, MAX_SOURCE)
@@ -111,7 +114,7 @@ export function redactSource(text: string, format: (url: URL) => string = redact
 /** True if a source's path could be the rest of a secret: `ci:123/word@host`, `ci:pa@ss/word@host`, `tok/en@host`. */
 export function mayHavePasswordInPath(source: string): boolean {
   const [, authority = '', path = ''] = /^([^/]+)\/(.*)/s.exec(source.replace(SCHEME, '')) ?? []
-  const mayStartPassword = /:\d*$|:.*@/s.test(authority)
+  const mayStartPassword = /:\d*$|^[^:]*:.*@/s.test(authority)
   const mayStartToken = SCHEME.test(source) && !authority.includes('.')
   if (!mayStartPassword && !mayStartToken) return false
   return /^[^?\s]*@|^[^@]*@.*\//s.test(path)

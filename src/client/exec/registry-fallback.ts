@@ -17,7 +17,7 @@ import { discoverServices } from './service-discovery.ts'
 export const TFR_PROXY_TOKEN_PREFIX = 'terramirror-exec:'
 const REGISTRY = /^v1\/(?:providers|modules|client\/explain)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
-const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
+const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_([^\W_]+)\//
 /** The mirror lacks something, such as credentials or space, but has not rejected the item. */
 const FALLBACK_ERROR_CODES = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
 /** Clients give up a registry request after 10 seconds. */

@@ -12,7 +12,7 @@ import { checkLockEntryHashes, type LockFileCompletionOptions } from './check-en
 import type { ProviderHashFetcher } from './provider-hash-fetcher.ts'
 
 /** The header, or an entry. It distinguishes a renamed lock file from a `.tf` file, which may parse as empty. */
-const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m
+const LOCK_CONTENT = /^# This file is maintained automatically|^[ \t]*provider\s+"[^"/]+\/[^"]+"/m
 const EMPTY = 'locks no providers, so nothing was checked. If the configuration needs any, run "init" to add them'
 
 /** What happened to one lock file. Messages name the file. */

@@ -8,7 +8,7 @@ const MAX_CAUSES = 20
 
 const UNEVALUATED_SUBJECT = /^.*? cannot be evaluated: /
 const ERROR_CODE_AT_END = /\([A-Z_]+\)$/
-const HOST = /^\W*(?:git::)?(?:\w+:\/\/)?([^/]*[.:][^/]*)\//
+const HOST = /^\W*(?:git::)?(?:\w+:\/\/)?([^/.:]*[.:][^/]*)\//
 const VERSION = /^\W*v?\d+\.\d+(?:\.\d+)?(?:[-+][\w.+-]*)?\W*$/
 const PLATFORM = /^\W*(?:linux|darwin|windows|\w+bsd|solaris)_\w+\W*$/
 

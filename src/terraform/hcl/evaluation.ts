@@ -1,4 +1,4 @@
-import { withHclEvaluationBudget } from './evaluation-budget.ts'
+import { spendHclEvaluationSteps, withHclEvaluationBudget } from './evaluation-budget.ts'
 import {
   asHclPrimitive,
   type HclFunctionTable,
@@ -41,6 +41,9 @@ export interface ScopedHclExpression {
 /** For expressions that must not refer to anything. */
 export const EMPTY_EVALUATION_SCOPE: HclEvaluationScope = { names: new Map() }
 
+/** The work on a shorter text is part of the step that uses it. */
+const LONG_TEXT_LENGTH = 256
+
 const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => HclValue>> = {
   '+': (a, b) => a + b,
   '-': (a, b) => a - b,
@@ -61,6 +64,7 @@ const definitions = new WeakMap<() => HclValue, () => ScopedHclExpression>()
  * @throws HclNotConstantError
  */
 export function evaluateExpression(expression: HclExpression, scope: HclEvaluationScope): HclValue {
+  if (isLongText(expression)) return withHclEvaluationBudget(() => expression)
   if (typeof expression !== 'object' || expression === null) return expression
   return withHclEvaluationBudget(() => compute(expression, scope))
 }
@@ -183,7 +187,22 @@ function evaluateCall(
   const apply = [scope.functions ?? {}, PURE_HCL_FUNCTIONS].find((functions) => Object.hasOwn(functions, name))?.[name]
   if (apply === undefined) throw new HclNotConstantError(`it calls ${name}(), which is not evaluated`)
   const values = args.map((argument) => evaluateExpression(argument, scope))
-  return apply(...(spreads ? [...values.slice(0, -1), ...asHclList(values.at(-1))] : values))
+  const spread = spreads ? asHclList(values.pop()).map((value) => withHclEvaluationBudget(() => value)) : []
+  const all = [...values, ...spread]
+  for (const value of all) chargeLongTextsIn(value)
+  return apply(...all)
+}
+
+/** A collection costs steps only by its size, but a function may compare or copy each element or key. */
+function chargeLongTextsIn(value: HclValue): void {
+  if (typeof value !== 'object' || value === null) return
+  for (const text of isHclObject(value) ? value.keys() : value) {
+    if (isLongText(text)) spendHclEvaluationSteps(text.length / LONG_TEXT_LENGTH)
+  }
+}
+
+function isLongText(value: unknown): value is string {
+  return typeof value === 'string' && value.length > LONG_TEXT_LENGTH
 }
 
 function evaluateFor(expression: ForExpression, scope: HclEvaluationScope): HclValue {

@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { compileFileGlob } from './file-glob.ts'
 import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { getSourceTreeParentPath, joinSourceTreePath } from './source-tree.ts'
@@ -19,6 +20,8 @@ export const PATH_MODULE_MARKER = '\0'
 const PATH_IN_COMMAND = new RegExp(`${PATH_MODULE_MARKER}(/[^\\s"';${PATH_MODULE_MARKER}]*)`, 'g')
 /** Each use of a local repeats its text, so a long one would multiply the work. */
 const MAX_LOCAL_LENGTH = 100
+/** A longer text cannot name a file, and listing its directories would take quadratic time. */
+const MAX_PATH_LENGTH = 4_096
 
 /** The path patterns that `local.NAME` and `var.NAME` stand for in the files of one directory. */
 export function listLocalAndVarPathPatterns(body: HclBody): (readonly [string, string])[] {
@@ -39,7 +42,8 @@ export function listLocalAndVarPathPatterns(body: HclBody): (readonly [string, s
 export function extractPathModuleReferences(text: string, directory: string): string[] {
   const whole = text.startsWith(`${PATH_MODULE_MARKER}/`) ? [text.slice(1)] : []
   const words = Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)
-  return [...whole, ...words].map((suffix) => joinSourceTreePath(directory, `.${suffix}`))
+  const paths = [...whole, ...words].map((suffix) => joinSourceTreePath(directory, `.${suffix}`))
+  return paths.filter((path) => path.length <= MAX_PATH_LENGTH)
 }
 
 /** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
@@ -93,10 +97,11 @@ export function expressionToPathPattern(node: HclExpression, lookUp?: (name: str
   if (!isExpressionKind(node, 'call')) return '*'
   const [first, ...rest] = node.args
   const [list = null] = rest
+  const values = rest.values()
   if (node.name === 'abspath') return inner(first)
   if (node.name === 'fileset') return node.args.map(inner).join('/')
   if (node.name === 'format') {
-    return inner(first).replaceAll(/%[^%a-z]*[%a-z]/gi, (verb) => (verb === '%%' ? '%' : inner(rest.shift())))
+    return inner(first).replaceAll(/%[^%a-z]*[%a-z]/gi, (verb) => (verb === '%%' ? '%' : inner(values.next().value)))
   }
   const isPath = node.name === 'join' && (first === '/' || first === '') && isExpressionKind(list, 'list')
   return isPath ? list.items.map(({ value }) => inner(value)).join(first) : '*'
@@ -104,9 +109,10 @@ export function expressionToPathPattern(node: HclExpression, lookUp?: (name: str
 
 /** A variable part matches any name, and a directory matches all its files. */
 export function createModuleFilePathMatcher(pattern: string): (path: string) => boolean {
-  // Matching a glob is slow, and node_modules has many files.
-  const literals = pattern.replace(/[[{\\].*/s, '').split(/[*?/]/)
-  const isMatch = (path: string) => path === pattern || (/[*?[{]/.test(pattern) && posix.matchesGlob(path, pattern))
+  // Listing the directories of a path is slow, and node_modules has many files.
+  const literals = [...new Set(pattern.replace(/[[{\\].*/s, '').split(/[*?/]/))]
+  const matchesPattern = compileFileGlob(pattern, { matchesHidden: false })
+  const isMatch = (path: string) => path === pattern || matchesPattern(path)
   return (path) => literals.every((text) => path.includes(text)) && [...withDirectories([path])].some(isMatch)
 }
 

@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../base/posix-path.ts'
 import { createHclDecodeFunctions } from './decode-functions.ts'
-import { withHclEvaluationBudget } from './evaluation-budget.ts'
+import { spendHclEvaluationSteps, withHclEvaluationBudget } from './evaluation-budget.ts'
 import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
 import { findHclRegexMatches, replaceHclRegexMatches } from './regex.ts'
 import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
@@ -20,6 +21,8 @@ import {
 
 /** Functions by name. They throw `HclNotConstantError`. */
 export type HclFunctionTable = Readonly<Record<string, (...args: (HclValue | undefined)[]) => HclValue>>
+
+const COMPARISONS_PER_STEP = 4_096
 
 /** Clients have the same limit. */
 const MAX_RANGE_LENGTH = 1_024
@@ -59,9 +62,9 @@ export const PURE_HCL_FUNCTIONS: HclFunctionTable = {
     return from < 0 || from > to || to > items.length ? fail('slice() is out of range') : items.slice(from, to)
   },
   sort: (list) => asHclList(list).map(asHclString).sort(),
-  split: (separator, text) => asHclString(text).split(asHclString(separator)),
+  split: (separator, text) => split(asHclString(text), asHclString(separator)),
   startswith: (text, prefix) => asHclString(text).startsWith(asHclString(prefix)),
-  strcontains: (text, part) => asHclString(text).includes(asHclString(part)),
+  strcontains: (text, part) => includes(asHclString(text), asHclString(part)),
   substr: (text, offset, length) =>
     asHclString(text)
       .slice(asHclNumber(offset))
@@ -114,7 +117,7 @@ function basename(path: string): string {
 /** As in Go, a final slash counts as the last separator, and the result is normalized. */
 function dirname(path: string): string {
   const directory = path.slice(0, path.lastIndexOf('/') + 1)
-  return posix.join(directory, '.')
+  return joinPosixPath(directory, '.')
 }
 
 function encodeJson(value: HclValue): string {
@@ -136,12 +139,13 @@ function flatten(list: readonly HclValue[]): HclValue[] {
 }
 
 function format(pattern: HclValue | undefined, ...values: (HclValue | undefined)[]): string {
+  const unused = values.values()
   const parts = asHclString(pattern)
     .split(/(%.?)/s)
     .map((part) => {
       if (!part.startsWith('%')) return part
       if (part === '%%') return '%'
-      if (/^%[sdv]$/.test(part)) return asHclString(asHclPrimitive(values.shift()))
+      if (/^%[sdv]$/.test(part)) return asHclString(asHclPrimitive(unused.next().value))
       throw new HclNotConstantError('format() is only evaluated with %s, %d and %v')
     })
   return joinHclStringsWithinLimit(parts)
@@ -173,7 +177,22 @@ function range(...args: (HclValue | undefined)[]): number[] {
 function replace(text: string, search: string, replacement: string): string {
   if (/^\/.*\/$/s.test(search))
     return joinHclStringsWithinLimit(replaceHclRegexMatches(search.slice(1, -1), text, replacement))
-  return joinHclStringsWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
+  return joinHclStringsWithinLimit(search === '' ? ['', ...text, ''] : split(text, search), replacement)
+}
+
+function split(text: string, separator: string): string[] {
+  chargeSearch(text, separator)
+  return text.split(separator)
+}
+
+function includes(text: string, part: string): boolean {
+  chargeSearch(text, part)
+  return text.includes(part)
+}
+
+/** At worst, a search compares most of `part` at each place where it fits. */
+function chargeSearch(text: string, part: string): void {
+  spendHclEvaluationSteps((Math.max(0, text.length - part.length) * part.length) / COMPARISONS_PER_STEP)
 }
 
 /** Clients convert mixed elements to strings, and sort them. */

@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../base/posix-path.ts'
 import type { HclBody } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { parseHcl } from './hcl-syntax.ts'
@@ -135,12 +136,13 @@ export class SourceTree {
   }
 
   absolute(path: string): string {
-    return posix.join(this.files.location?.directory ?? '/', path).replace(/(?<=.)\/$/, '')
+    return joinPosixPath(this.files.location?.directory ?? '/', path).replace(/(?<=.)\/$/, '')
   }
 
   /** The path in this tree of `path`, which is absolute or relative to `directory`. */
   resolve(directory: string, path: string): string {
-    return posix.isAbsolute(path) ? posix.relative(this.absolute(''), path) : joinSourceTreePath(directory, path)
+    if (!posix.isAbsolute(path)) return joinSourceTreePath(directory, path)
+    return posix.relative(this.absolute(''), joinPosixPath(path))
   }
 
   /** This tree, with the files of another directory copied to `at`. */
@@ -204,7 +206,7 @@ export function createInMemorySourceFileSystem(texts: ReadonlyMap<string, string
 }
 
 export function joinSourceTreePath(directory: string, path: string): string {
-  const joined = posix.join(directory, path).replace(/\/$/, '')
+  const joined = joinPosixPath(directory, path).replace(/\/$/, '')
   return joined === '.' ? '' : joined
 }
 

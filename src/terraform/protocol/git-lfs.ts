@@ -12,7 +12,7 @@ export function parseLfsPointer(text: string): { readonly sha256: string | undef
 
 /** Whether the text of a `.gitattributes` stores any file in Git LFS. */
 export function hasLfsRule(attributes: string): boolean {
-  return /^[^#\n]*\sfilter=lfs\b/m.test(attributes)
+  return /(?:^|\n)[^#\n]*\sfilter=lfs\b/.test(attributes)
 }
 
 /** Whether git replaces pointers with their files. `filters` is the output for `LIST_LFS_FILTERS_ARGS`. */

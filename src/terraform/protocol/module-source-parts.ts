@@ -22,7 +22,7 @@ export interface ModuleSourceQueryParameter {
 }
 
 const FORCED_GETTER = /^([A-Za-z0-9]+)::(.+)$/s
-const S3_HOST = /^(?:[A-Za-z0-9._-]+\.)?s3[.-][A-Za-z0-9.-]*amazonaws\.com$/
+const S3_HOST = /^(?=.{1,253}$)(?:[A-Za-z0-9._-]+\.)?s3[.-][A-Za-z0-9.-]*amazonaws\.com$/
 /** Hosts whose git repositories can be written without a scheme. */
 const REPOSITORY_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
 /** `git@host:path`, as in ssh and git. The user name distinguishes it from other texts with a colon. */

@@ -1,6 +1,6 @@
-import { posix } from 'node:path'
 import { hasErrorCode, MirrorError, tryOrUndefined } from '../../base/errors.ts'
 import { type BasicAuthLogin, findUrlLogin, stripUrlLogin } from '../../base/net/basic-auth.ts'
+import { joinPosixPath } from '../../base/posix-path.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddress } from './module-address.ts'
@@ -225,8 +225,7 @@ function parseChecksum(value: string, scheme: string): ModuleSourceChecksum {
 
 /** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
 function parseSubdirectory(text: string, scheme: string): string {
-  const parts = posix
-    .normalize(`./${text}`)
+  const parts = joinPosixPath('.', text)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
   if (parts.includes('..')) throw rejectedModuleSourceError(scheme, 'its subdirectory is outside the package')

@@ -109,7 +109,7 @@ export function isFullCommitId(ref: string): boolean {
 
 /** A release tag has three numbers: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags like `v1` and `latest` may move. */
 export function isReleaseTag(tag: string): boolean {
-  return /\d+[._-]\d+[._-]\d+/.test(tag)
+  return /\d[._-]\d+[._-]\d/.test(tag)
 }
 
 /** `ref` is a full name. A branch can be named like a release too. */

@@ -10,7 +10,7 @@ export interface Sha256Sums {
 }
 
 /** Digest, blanks, the binary mark of coreutils, `./`, and the rest of the line as the name. */
-const LINE = /^([0-9a-fA-F]{64})[ \t]+\*?(?:\.\/)*(\S.*)$/
+const LINE = /^(?=.*$)([0-9a-fA-F]{64})[ \t]+\*?(?:\.\/)*(\S.*)$/
 
 /**
  * Parses the output of `sha256sum` and of the many tools that imitate it: any line ends, one or more blanks or ` *`

@@ -12,6 +12,8 @@ import {
 
 const call = (source: string, more = '') => `module "m" {\n  source = ${source}\n  ${more}\n}\n`
 
+const LONG = 'a'.repeat(100_000)
+
 /** Expressions, and the strings that they stand for. */
 const VALUES: Readonly<Record<string, string>> = {
   '"a#{1 + 2 * 3 - 8 / 4 % 3}b#{-1.5}"': 'a5b-1.5',
@@ -125,6 +127,19 @@ describe('a computed module source or version', () => {
       { file: 'main.tf', line: 2, kind: 'unknown', reason: expect.stringContaining(reason) },
     ])
     expect([needs.calls.length, needs.providers.length]).toEqual([0, 1])
+  })
+
+  it.each([
+    ['a long literal', `strcontains("${LONG}", "b")`],
+    ['the long elements of a list', 'contains(local.texts, "b")'],
+    ['the long keys of an object', 'length(keys(local.byText)) == 0'],
+    ['lists that are spread', 'length(coalesce(local.lists...)[0]) == 0'],
+    ['a search for a long text', `i == 0 && strcontains("${LONG}", "${LONG.slice(60_000)}b")`],
+  ])('the work on %s counts toward the limit of an evaluation', async (_, condition) => {
+    const locals = `texts = ["${LONG}"]\nbyText = { "${LONG}" = 1 }\nlists = [[for i in range(1000) : ""]]`
+    const source = `join("", [for i in range(1000) : "" if ${condition}])`
+    const needs = await scanRequirements({ 'main.tf': `${call(source)}locals {\n${locals}\n}\n` })
+    expect(formatScanProblems(needs)).toEqual([expect.stringContaining('too long to evaluate')])
   })
 
   it('a variable does not fall back to its default if the caller passes an unknown value', async () => {

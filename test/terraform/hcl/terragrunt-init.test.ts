@@ -204,7 +204,7 @@ describe('the files in which Terragrunt runs init', () => {
         'live/app/a.tf': provider('y'),
         'live/app/b.tf': provider('b'),
         'live/app/local_1.tf': provider('z'),
-        [UNIT]: source('exclude_from_copy = ["a.tf", "local_*", "app/old.tf"]'),
+        [UNIT]: source('exclude_from_copy = ["a.tf", "*o*c*a*l*_*", "app/old.tf"]'),
       },
       'a, b',
     ],

@@ -148,7 +148,7 @@ function versionIndex(program: MirroredProgram, version: Version, platforms: rea
 
 /** The page has no other text, because installers take every number on it for a version. The names need no escaping. */
 function sendLinks(context: Context<HonoNodeEnv>, result: ValueWithCacheOutcome<readonly Link[]>): Response {
-  const directory = /[^/]+$/.exec(context.req.path)?.[0].concat('/') ?? ''
+  const directory = /(?<=\/)[^/]+$/.exec(context.req.path)?.[0].concat('/') ?? ''
   const links = result.value.map(({ target, text }) => `<li><a href="${directory}${target}">${text}</a></li>\n`)
   return send(context, { ...result, value: `<!DOCTYPE html>\n<ul>\n${links.join('')}</ul>\n` }, HTML)
 }

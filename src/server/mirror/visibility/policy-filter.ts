@@ -105,7 +105,7 @@ export class PolicyFilter implements CallerPolicyFilter {
     const value = listing.filter(result.value, new Set(visible), notices)
     const filtered = { ...result, value, hidden: describeHiddenVersions(violationsByVersion) }
     if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return filtered
-    const endsAt = Math.min(...waiting.map(({ until }) => until))
+    const endsAt = waiting.reduce((earliest, { until }) => Math.min(earliest, until), Number.POSITIVE_INFINITY)
     return { ...filtered, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
   }
 

@@ -17,7 +17,7 @@ import { findExactVersionInConstraint } from '../../../terraform/protocol/versio
 import type { CallerPolicyFilter } from '../../mirror/view.ts'
 import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 
-const PLATFORM_OR_DIRECTORY = /^\w+_\w+$|^\/\//
+const PLATFORM_OR_DIRECTORY = /^\w[^\W_]*_\w+$|^\/\//
 
 export function isRepositoryBanned(filter: CallerPolicyFilter | undefined, address: RepositoryAddress): boolean {
   return filter?.evaluateRepository(address).some(({ isBan }) => isBan) ?? false

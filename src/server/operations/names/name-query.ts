@@ -12,7 +12,7 @@ export interface ItemNameSearchTerm {
 
 /** Reads an address, a part of one, or a module source, in any letter case. */
 export function parseItemNameSearchTerm(text: string): ItemNameSearchTerm {
-  const [, source = '', version] = /^(\S*?)(?:(?:\s+|@(?=v?\d[^/:]*$))(.*))?$/s.exec(text.trim()) ?? []
+  const [, source = '', version] = /^(\S*?)(?:(?:\s+|@(?=v?\d[^/:@]*$))(.*))?$/s.exec(text.trim()) ?? []
   const name = normalizeAddressForSearch(source)
   // The second word may be the rest of a password.
   return { name, path: stripAddressHost(name), version: version?.replace(/^.*@/s, '…@') }
@@ -30,7 +30,7 @@ export function normalizeAddressForSearch(address: string): string {
 
 /** Takes a result of `normalizeAddressForSearch`. */
 export function stripAddressHost(name: string): string {
-  return name.replace(/^[^/]*[.:][^/]*\//, '')
+  return name.replace(/^[^/.:]*[.:][^/]*\//, '')
 }
 
 /** The address in the name of an item, without the version. */

@@ -1,5 +1,5 @@
-import { posix } from 'node:path'
 import { invalidRequestError } from '../../../base/errors.ts'
+import { joinPosixPath } from '../../../base/posix-path.ts'
 import { getTerraformFileKind, isInTerragruntStackDirectory } from '../../../terraform/hcl/file-names.ts'
 import {
   createInMemorySourceFileSystem,
@@ -103,7 +103,7 @@ function buildSourceTree(
 
 /** Local modules may be outside the root, as in `../modules/net/main.tf`. Paths are only names: no file is opened. */
 export function cleanConfigurationPath(path: string): string {
-  const clean = posix.normalize(path.replaceAll('\\', '/'))
+  const clean = joinPosixPath(path.replaceAll('\\', '/'))
   if (clean.startsWith('/') || clean.endsWith('/') || clean.endsWith('..') || /\p{Cc}/u.test(clean)) {
     const problem = `configuration: ${JSON.stringify(path.slice(0, 80))} is not the path of a file, relative to the configuration's root`
     throw invalidRequestError(problem)

@@ -65,7 +65,7 @@ export function renderSigner(
   if (authentication.rule !== 'signed-checksums')
     return html`<span class="soft">Not signed</span> <small>checksums verified</small>`
   const { userId, keyId } = authentication.signer
-  const name = userId.replace(/ <[^<>]*@[^<>]*>$/, '') || keyId
+  const name = userId.replace(/ <[^<>@]*@[^<>]*>$/, '') || keyId
   return html`${name}${withKey && html` <small>key <code>${keyId}</code></small>`}`
 }
 

@@ -91,7 +91,7 @@ function renderObject(context: ConsolePageContext, { action, result }: AuditLogL
   if (name === '' || action === 'configure' || action === 'importSeed') return name
   if (action === 'cancelJob') return renderJob(name)
   if (/pin$/.test(action) && !name.includes('/')) return renderPinSet(name)
-  if (name === target && /^\S+\/\S+\/\S+(?: \S+){0,2}$/.test(name)) return renderItemLink(context, name)
+  if (name === target && /^\S[^\s/]*\/\S[^\s/]*\/\S+(?: \S+){0,2}$/.test(name)) return renderItemLink(context, name)
   return name
     .replace(/\b1 (provider|module|item|(?:lock )?file)s\b/g, '1 $1')
     .replace(PURGE_TOTALS, (_, items, bytes) => ` (${pluralize(Number(items), 'item')}, ${prettyBytes(Number(bytes))})`)

@@ -8,7 +8,7 @@ import { redactErrorBody } from '../http/error-body.ts'
 import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
 import { GitFailed } from './git-command.ts'
 
-const URLS = /\b[a-z+]+:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
+const URLS = /\b[a-z+]{1,32}:\/\/\S+?(?=(?:':?)?(?:\s|$))/gi
 /** A URL with its quotes and its preposition, so that a sentence is whole without it. */
 const URL_PHRASES = new RegExp(`(?: (?:for|from|to|at))? ?'?${URLS.source}'?`, 'gi')
 
@@ -54,7 +54,7 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
     () => rejectedModuleSourceError('git::ssh', "`ssh` is not installed on the mirror's machine"),
   ],
   [
-    /protocol .* (?:not supported|disabled)|transport .* not allowed/i,
+    /protocol .{0,200} (?:not supported|disabled)|transport .{0,200} not allowed/i,
     (fields, gitMessage) =>
       new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${fields.upstreamUrl}: only https and ssh are allowed`, {
         ...fields,
@@ -72,7 +72,7 @@ const ERROR_PATTERNS: readonly (readonly [pattern: RegExp, explain: Explain])[] 
     },
   ],
   [
-    /host key verification failed|no .* host key is known/i,
+    /host key verification failed|no .{0,200} host key is known/i,
     (fields, gitMessage) =>
       new MirrorError(
         'UPSTREAM_TLS',

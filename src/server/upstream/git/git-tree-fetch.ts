@@ -131,7 +131,7 @@ export class GitTreeFetch {
 /** Relative URLs are relative to the repository's own URL, taken as a directory, with its login. */
 function submoduleSource(address: string, parent: GitModuleSource, commit: string): GitModuleSource {
   const relative = /^\.\.?\//.test(address)
-  const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
+  const text = relative ? new URL(address, `${parent.url.href.replace(/(?<!\/)\/+$/, '')}/`).href : address
   const source = parseRemoteModuleSource(text.startsWith('git::') ? text : `git::${text}`)
   if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
   throw rejectedModuleSourceError('git', 'the URL of a submodule is not that of a git repository')

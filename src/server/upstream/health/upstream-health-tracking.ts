@@ -130,7 +130,7 @@ function reportChecksums(health: OriginHealthRecorder, { checksums, platforms }:
 
 /** The URL of the metadata names the release, apart from a registry's suffix for the platform. */
 function toArchiveDownload({ archiveUrl: url, documentUrl = url }: UpstreamArchiveLocation): LinkedDownload {
-  return { kind: 'archive', url, item: withoutQuery(documentUrl).replace(/\/download\/\w+\/\w+[^/]*$/, '') }
+  return { kind: 'archive', url, item: withoutQuery(documentUrl).replace(/\/download\/\w+\/\w[^/]*$/, '') }
 }
 
 /** The query of a signed link differs each time. */

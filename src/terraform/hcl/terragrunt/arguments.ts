@@ -75,7 +75,7 @@ export class TerragruntInitArguments {
         ...list('required_var_files'),
         ...list('optional_var_files').filter((path) => this.#mayExist(path)),
       ]
-      args.push(...files.flatMap((path) => ['-var-file', path]))
+      for (const path of files) args.push('-var-file', path)
       for (const [index, arg] of [...args.entries()].toReversed()) {
         const flag = args[index - 1]?.replace(/^--/, '-')
         if (flag === '-var' && arg.startsWith(`${name}=`)) return type.read(arg.slice(name.length + 1))

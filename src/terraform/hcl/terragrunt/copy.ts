@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { compileFileGlob, MAX_FILE_GLOB_LENGTH } from '../file-glob.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
 import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
@@ -12,8 +13,6 @@ import {
 import { asHclList, asHclString, HclNotConstantError, type HclValue } from '../value.ts'
 import type { TerragruntGeneratedFile, TerragruntGeneratedFilesByPath } from './generate.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
-
-const MAX_WILDCARDS = 4
 
 /** What Terragrunt puts together in its cache before it runs `init` there. */
 export interface TerragruntUnitOverlayParts {
@@ -125,10 +124,11 @@ export function createExcludeFromCopyMatcher(
 ): (path: string) => boolean {
   const blocks = layers.flatMap((layer) => getBlocksOfType(layer.body, 'terraform').map((block) => ({ layer, block })))
   // In a shallow merge, Terragrunt keeps the list of the included file even if that has none.
-  const merged = blocks.filter((_, index) => blocks.slice(0, index).every(({ layer }) => layer.isDeep))
+  const firstShallow = blocks.findIndex(({ layer }) => !layer.isDeep)
+  const merged = firstShallow < 0 ? blocks : blocks.slice(0, firstShallow + 1)
   const patterns = merged.flatMap(({ layer, block }) => {
     const read = () =>
-      asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
+      asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).flatMap(compilePattern)
     return (
       evaluateHclOrReportProblem(
         'exclude_from_copy',
@@ -138,16 +138,13 @@ export function createExcludeFromCopyMatcher(
       ) ?? []
     )
   })
-  // Unlike those of Node.js, Terragrunt's wildcards match a leading dot.
-  const matches = (path: string, pattern: string) =>
-    posix.matchesGlob(path.replaceAll('.', '·'), pattern.replaceAll('.', '·'))
-  return (path) => path !== '' && patterns.some((pattern) => matches(path, pattern) || matches(path, `${pattern}/**`))
+  return (path) => path !== '' && patterns.some((matches) => matches(path))
 }
 
-/** The matcher backtracks, so a long pattern could block the process. */
-function checkPattern(pattern: HclValue): string {
+/** Tests for the paths that the pattern names, and for those below them. */
+function compilePattern(pattern: HclValue): ((path: string) => boolean)[] {
   const text = joinSourceTreePath('', asHclString(pattern))
-  if (text.split(/\*+|,/).length > MAX_WILDCARDS + 1 || /\(|\{.*\.\./.test(text))
-    throw new HclNotConstantError('a pattern is too complex')
-  return text
+  const below = `${text}/**`
+  if (below.length > MAX_FILE_GLOB_LENGTH) throw new HclNotConstantError('a pattern is too long')
+  return [text, below].map((each) => compileFileGlob(each, { matchesHidden: true }))
 }

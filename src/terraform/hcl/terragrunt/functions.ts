@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../../base/posix-path.ts'
 import { createHclDecodeFunctions } from '../decode-functions.ts'
 import { evaluateExpression, type HclEvaluationScope, type ScopedHclExpression } from '../evaluation.ts'
 import { parseHclTemplate } from '../expression-syntax.ts'
@@ -49,7 +50,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
   const workTree = () =>
     tree.files.location?.workTree ?? throwCatchableHclError('the directory is not in a git work tree')
   return {
-    abspath: (path) => posix.resolve(own, asHclString(path)),
+    abspath: (path) => posix.resolve(own, joinPosixPath(asHclString(path))),
     find_in_parent_folders: (name = '', fallback) =>
       findInParentDirectories(context, asHclString(name) || 'terragrunt.hcl') ??
       fallback ??
@@ -107,7 +108,7 @@ function findInParentDirectories(
   let isCertain = true
   for (let directory = tree.absolute(path); directory !== posix.dirname(directory); ) {
     directory = posix.dirname(directory)
-    const candidate = posix.join(directory, name)
+    const candidate = joinPosixPath(directory, name)
     const found = visible.files.exists?.(tree.resolve('', candidate))
     if (found) return candidate
     isCertain &&= found === false

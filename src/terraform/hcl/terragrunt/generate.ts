@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../../base/posix-path.ts'
 import { findDefiningExpression, type ScopedHclExpression } from '../evaluation.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBody, type HclExpression, isExpressionKind } from '../hcl-body.ts'
@@ -156,7 +157,9 @@ function generateFile(
     throw written
   }
   // A file that is written into the directory of the unit is copied from there, at the latest in the next run.
-  const relative = posix.isAbsolute(written) ? posix.relative(unit.tree.absolute(unit.path), written) : written
+  const relative = posix.isAbsolute(written)
+    ? posix.relative(unit.tree.absolute(unit.path), joinPosixPath(written))
+    : written
   const path = joinSourceTreePath('', relative)
   const kind = getTerraformFileKind(posix.basename(path))
   const label = `${origin.file} (generated ${path})`

@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../../base/posix-path.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { followModuleCall, scanRootModule } from '../module-requirements.ts'
@@ -155,7 +156,7 @@ export class TerragruntInitScanner {
     // Generated files cannot reach the repository by a relative path, so they use an absolute one.
     for (const { source, follow, version, ...origin } of requirements.calls) {
       if (!posix.isAbsolute(source)) continue
-      const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
+      const relative = `./${posix.relative(unit.tree.absolute(unit.path), joinPosixPath(source))}`
       await followModuleCall(
         { from: unit, source: relative, version, origin },
         { ...scan, requirements: { ...requirements, called } },

@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { joinPosixPath } from '../../../base/posix-path.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
 import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
@@ -201,7 +202,7 @@ export async function followTerragruntSource(
     // Only the `version` attribute beside the source can be a constraint.
     const literal = new URLSearchParams(query).get('version')
     const versioned = literal === null ? call : { ...call, version: literal, isVersionLiteral: true }
-    const at = (registry: string) => ({ ...versioned, source: `${registry}/${address.replace(/\/+\.?$/, '')}` })
+    const at = (registry: string) => ({ ...versioned, source: `${registry}/${address.replace(/(?<!\/)\/+\.?$/, '')}` })
     // A user name in the host may be a token, and such a source is rejected anyway.
     if (host && !host.includes('@')) {
       const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`
@@ -225,7 +226,7 @@ export async function followTerragruntSource(
   // With `update_source_with_cas`, a relative source is relative to where the file was copied from.
   const from =
     generated && !(await exists(call.from)) && (await exists(generated.source)) ? generated.source : call.from
-  const relative = posix.isAbsolute(local) ? posix.relative(from.tree.absolute(from.path), local) : local
+  const relative = posix.isAbsolute(local) ? posix.relative(from.tree.absolute(from.path), joinPosixPath(local)) : local
   await followModuleCall(
     { ...call, from, source: /^\.\.?\//.test(relative) ? relative : `./${relative}`, version: undefined },
     scan,

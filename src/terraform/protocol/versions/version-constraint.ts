@@ -156,7 +156,7 @@ function parseList(text: string, owner: Owner, maxLength: number): VersionConstr
   const parts = text.split(',')
   const terms = parts.map((part, index) => {
     const reason = parts.length === 1 ? '' : ` (part ${index + 1} of ${parts.length})`
-    const term = parseTerm(part.replace(/^[\t\n\f\r ]+|[\t\n\f\r ]+$/g, ''), owner)
+    const term = parseTerm(part.replace(/^[\t\n\f\r ]+|(?<![\t\n\f\r ])[\t\n\f\r ]+$/g, ''), owner)
     if (typeof term === 'string') throw invalid(text, `${term}${reason}`)
     return term
   })

@@ -50,7 +50,7 @@ describe('sets that share a provider', () => {
     ['team-c', 'there is no pin set "team-c"'],
     ['squad-*', 'no pin set matches "squad-*"'],
     ['', 'there is no pin set ""'],
-    ['*e*a*m*', 'at most three wildcards'],
+    ['*s*q*u*a*d*', 'no pin set matches "*s*q*u*a*d*"'],
   ])('--pins %j fails the export, even if it is not strict and another name matches', async (pattern, message) => {
     expect(await failToExport('--pins=team-a', '--pins', pattern, '--no-strict')).toContain(message)
   })
