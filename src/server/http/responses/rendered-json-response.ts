@@ -1,10 +1,18 @@
 import { createHash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { gzipSync } from 'node:zlib'
+import { LRUCache } from 'lru-cache'
 import type { ValueWithCacheOutcome } from '../../mirror/request-context.ts'
 
 /** Smaller bodies fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
+
+/** By ETag. A response that cannot be cached, such as download metadata, mostly has the same body as the last time. */
+const recentlyCompressed = new LRUCache<string, Buffer<ArrayBuffer>>({
+  maxSize: 2 * 1024 * 1024,
+  // A short result is a view of a larger chunk.
+  sizeCalculation: ({ buffer }) => buffer.byteLength,
+})
 
 export interface EtagAndGzipHeaders {
   readonly ifNoneMatch: string | undefined
@@ -49,7 +57,8 @@ export class RenderedJsonResponse {
    */
   get compressed(): Buffer<ArrayBuffer> | undefined {
     if (this.bytes.length < MIN_COMPRESSED_BYTES) return undefined
-    this.#compressed ??= gzipSync(this.bytes)
+    this.#compressed ??= recentlyCompressed.get(this.#tag) ?? gzipSync(this.bytes)
+    recentlyCompressed.set(this.#tag, this.#compressed)
     return this.#compressed
   }
 }
