@@ -7,9 +7,11 @@ import {
   matchesGlobSteps,
   wildcardGlobStep,
 } from '../protocol/glob-steps.ts'
+import { chargeScan } from './scan-budget.ts'
 
 /** The time to match a path grows with the pattern's length. Real patterns are far shorter. */
 export const MAX_FILE_GLOB_LENGTH = 1_000
+const OFFSETS_PER_SCAN_STEP = 32
 
 /** Whole directories, a wildcard, a class, an escaped character, literal text, or any other character. */
 const TOKEN = /(?<![^/{,])\*\*(?:\/|(?![^},]))|\*|\[[^/][^/\]]*\]|\\.|[^*?[\\{},]+|./gs
@@ -18,12 +20,14 @@ const TOKEN = /(?<![^/{,])\*\*(?:\/|(?![^},]))|\*|\[[^/][^/\]]*\]|\\.|[^*?[\\{},
  * Compiles a pattern for paths, with `*`, `**`, `?`, `[a-z]` and `{a,b}`, as in `fileset()`. Use it for every pattern
  * from a configuration, because `path.matchesGlob` takes exponential time. A pattern that is too long matches nothing.
  * `matchesHidden` says whether a wildcard covers the dot at the start of a name.
+ * @throws ScanBudgetExceededError, as does the returned function
  */
 export function compileFileGlob(
   pattern: string,
   { matchesHidden }: { readonly matchesHidden: boolean },
 ): (path: string) => boolean {
   if (pattern.length > MAX_FILE_GLOB_LENGTH) return () => false
+  chargeScan(pattern.length)
   const isVisible: GlobCharacterTest = (path, at) => matchesHidden || !(path[at] === '.' && startsName(path, at))
   const steps = readSteps(pattern.match(TOKEN) ?? [], isVisible)
   return (path) => matchesGlobSteps(steps, path)
@@ -33,13 +37,22 @@ export function compileFileGlob(
 function readSteps(tokens: readonly string[], isVisible: GlobCharacterTest): GlobStep[] {
   const steps: (GlobStep | string)[] = []
   const compile = (part: readonly (GlobStep | string)[]) =>
-    part.map((each) => (typeof each === 'string' ? toStep(each, isVisible) : each))
+    part.map((each) => (typeof each === 'string' ? withScanCharge(toStep(each, isVisible)) : each))
   for (const token of tokens) {
     const open = token === '}' ? steps.lastIndexOf('{') : -1
     if (open < 0) steps.push(token)
-    else steps.push(alternativesGlobStep(splitAtCommas(steps.splice(open).slice(1)).map(compile)))
+    else steps.push(withScanCharge(alternativesGlobStep(splitAtCommas(steps.splice(open).slice(1)).map(compile))))
   }
   return compile(steps)
+}
+
+/** Each pattern is tried on each file, and a configuration can have many of both. */
+function withScanCharge(step: GlobStep): GlobStep {
+  return (path, starts) => {
+    const ends = step(path, starts)
+    chargeScan((starts.length + ends.length) / OFFSETS_PER_SCAN_STEP)
+    return ends
+  }
 }
 
 function splitAtCommas<T>(items: readonly T[]): T[][] {

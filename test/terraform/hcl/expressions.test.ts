@@ -133,10 +133,10 @@ describe('a computed module source or version', () => {
     ['a long literal', `strcontains("${LONG}", "b")`],
     ['the long elements of a list', 'contains(local.texts, "b")'],
     ['the long keys of an object', 'length(keys(local.byText)) == 0'],
-    ['lists that are spread', 'length(coalesce(local.lists...)[0]) == 0'],
+    ['lists that are spread', 'contains(local.pair...)'],
     ['a search for a long text', `i == 0 && strcontains("${LONG}", "${LONG.slice(60_000)}b")`],
   ])('the work on %s counts toward the limit of an evaluation', async (_, condition) => {
-    const locals = `texts = ["${LONG}"]\nbyText = { "${LONG}" = 1 }\nlists = [[for i in range(1000) : ""]]`
+    const locals = `texts = ["${LONG}"]\nbyText = { "${LONG}" = 1 }\npair = [range(1000), "b"]`
     const source = `join("", [for i in range(1000) : "" if ${condition}])`
     const needs = await scanRequirements({ 'main.tf': `${call(source)}locals {\n${locals}\n}\n` })
     expect(formatScanProblems(needs)).toEqual([expect.stringContaining('too long to evaluate')])

@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { compileFileGlob } from '../../../src/terraform/hcl/file-glob.ts'
+import { ScanBudget, ScanBudgetExceededError } from '../../../src/terraform/hcl/scan-budget.ts'
 
 const join = (parts: fc.Arbitrary<string>, separator: string) =>
   fc.array(parts, { minLength: 1, maxLength: 3 }).map((all) => all.join(separator))
@@ -17,6 +18,12 @@ test('a pattern matches the same paths as in Node.js', () => {
     }),
     { seed: 1, numRuns: 300 },
   )
+})
+
+test('matching counts toward the budget of the root', () => {
+  const matches = compileFileGlob(`${'*a'.repeat(400)}b`, { matchesHidden: true })
+  const paths = Array.from({ length: 100 }, () => 'a'.repeat(4_000))
+  expect(() => new ScanBudget().run(() => paths.some(matches))).toThrow(ScanBudgetExceededError)
 })
 
 test.each([
