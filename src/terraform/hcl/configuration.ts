@@ -1,4 +1,5 @@
 import { isMirrorError } from '../../base/errors.ts'
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
@@ -115,7 +116,9 @@ export class HclModuleFileMerger {
   merged(): ModuleConfiguration {
     const providers = new ProviderRequirementSet()
     const sources = this.#addRequirements(providers)
-    const sourceOf = (name: string) => (sources.has(name) ? sources.get(name) : this.#impliedSource(name))
+    const implied = new Map<string, ProviderAddress>()
+    const sourceOf = (name: string) =>
+      sources.has(name) ? sources.get(name) : getOrCompute(implied, name, () => this.#impliedSource(name))
     for (const block of this.#providerBlocks.values()) {
       const source = this.#orReport(block, () => sourceOf(block.name))
       const constraint = source && this.#constraint(block.file, block.version)

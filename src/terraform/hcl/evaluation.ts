@@ -56,8 +56,8 @@ const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => HclVa
   '>=': (a, b) => a >= b,
 }
 
-/** The expression behind each lazy member of an object. */
-const definitions = new WeakMap<() => HclValue, () => ScopedHclExpression>()
+/** A member of an object, which knows the expression behind it if it has one. */
+type DefinedMember = (() => HclValue) & { definition?: () => ScopedHclExpression }
 
 /**
  * Evaluates a constant expression lazily: unused parts are skipped.
@@ -82,14 +82,14 @@ export function createLazyHclObject(
  * @throws HclNotConstantError
  */
 export function findDefiningExpression({ expression, scope }: ScopedHclExpression): ScopedHclExpression {
-  const member = tryEvaluateHcl(() => {
+  const member = tryEvaluateHcl((): DefinedMember | undefined => {
     if (isExpressionKind(expression, 'name')) return scope.names.get(expression.name)
     if (!isExpressionKind(expression, 'index')) return undefined
     return asHclObject(evaluateExpression(expression.of, scope)).get(
       asHclString(evaluateExpression(expression.key, scope)),
     )
   })
-  const found = typeof member === 'function' ? definitions.get(member)?.() : undefined
+  const found = typeof member === 'function' ? member.definition?.() : undefined
   return found === undefined ? { expression, scope } : withHclEvaluationBudget(() => findDefiningExpression(found))
 }
 
@@ -114,8 +114,8 @@ export function createForLoopScopes(
 }
 
 function lazyMember(expression: HclExpression, scope: () => HclEvaluationScope): () => HclValue {
-  const member = lazyHclValue(() => evaluateExpression(expression, scope()))
-  definitions.set(member, () => ({ expression, scope: scope() }))
+  const member: DefinedMember = lazyHclValue(() => evaluateExpression(expression, scope()))
+  member.definition = () => ({ expression, scope: scope() })
   return member
 }
 

@@ -35,7 +35,13 @@ export function overlayTerragruntUnitOnModule({
   isExcluded,
 }: TerragruntUnitOverlayParts): SourceDirectory {
   const { files } = module.tree
-  const inside = (path: string) => posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
+  const prefix = module.path === '' ? '' : `${module.path}/`
+  const inside = (path: string) => {
+    // Each unit asks several times about each file of its module, and `posix.relative` is slow.
+    const isPlainlyInside = path.startsWith(prefix) && !path.includes('..')
+    if (isPlainlyInside) return path.slice(prefix.length)
+    return posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
+  }
   const copiesOf = (path: string) => {
     const relative = inside(path)
     const copies = [

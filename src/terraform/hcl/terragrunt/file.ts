@@ -78,6 +78,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
   readonly scope: HclEvaluationScope
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
+  readonly #names = new Map<string, () => HclValue>()
   readonly #included = new Map<HclBlock, () => TerragruntFile>()
   /** The results of `#included` so far. */
   readonly #opened: TerragruntFile[] = []
@@ -89,7 +90,16 @@ export class TerragruntFile implements TerragruntConfigLayer {
     this.body = tree.parseOnce('terragrunt', path, SCHEMA, (body) => body)
     this.#context = context
     this.#tree = tree
-    this.scope = this.#createScope()
+    const own = createTerragruntFunctions(context, {
+      scope: () => this.scope,
+      parentDirectory: (name) => this.#parentDirectory(name),
+      readConfig: (named, fallback) => this.#readConfig(named, fallback),
+    })
+    this.scope = {
+      names: this.#names,
+      functions: { ...createHclFileFunctions({ tree: context.visible, path: getSourceTreeParentPath(path) }), ...own },
+    }
+    this.#resetNames()
   }
 
   /**
@@ -97,27 +107,22 @@ export class TerragruntFile implements TerragruntConfigLayer {
    * if they are needed.
    */
   forgetValues(): void {
-    Object.assign(this.scope, this.#createScope())
+    this.#resetNames()
     for (const file of this.#opened) file.forgetValues()
   }
 
-  #createScope(): HclEvaluationScope {
-    const context = this.#context
-    const own = createTerragruntFunctions(context, {
-      scope: () => this.scope,
-      parentDirectory: (name) => this.#parentDirectory(name),
-      readConfig: (named, fallback) => this.#readConfig(named, fallback),
-    })
-    const directory = { tree: context.visible, path: getSourceTreeParentPath(this.path) }
-    return {
-      names: createHclObject({
-        local: lazyHclValue(() => createLazyHclObject(listLocals(this.body), () => this.scope)),
-        include: lazyHclValue(() => this.#exposed()),
-        feature: lazyHclValue(() => this.#features()),
-        values: context.values,
-      }),
-      functions: { ...createHclFileFunctions(directory), ...own },
-    }
+  #resetNames(): void {
+    const locals = () => createLazyHclObject(listLocals(this.body), () => this.scope)
+    this.#names.set('local', lazyHclValue(locals))
+    this.#names.set(
+      'include',
+      lazyHclValue(() => this.#exposed()),
+    )
+    this.#names.set(
+      'feature',
+      lazyHclValue(() => this.#features()),
+    )
+    this.#names.set('values', this.#context.values)
   }
 
   /** Its `include` blocks. Included files cannot include others. */
@@ -203,7 +208,9 @@ export class TerragruntFile implements TerragruntConfigLayer {
   #exposed(): HclObjectValue {
     const bare = this.includes.find(({ labels }) => labels.length === 0)
     if (bare !== undefined && this.includes.length === 1) return this.included(bare).#asValue()
-    return new Map(this.includes.map((block) => [block.labels[0] ?? '', () => this.included(block).#asValue()]))
+    return new Map(
+      this.includes.map((block) => [block.labels[0] ?? '', lazyHclValue(() => this.included(block).#asValue())]),
+    )
   }
 
   #features(): HclObjectValue {
