@@ -19,7 +19,7 @@ const PROVIDER = 'bench/units'
 const MAX_MEMORY_MB = 300
 const EXIT_USAGE_ENV = { NODE_OPTIONS: `--import=${new URL('./exit-usage.ts', import.meta.url)}` }
 
-const METHOD = `\`warm --for terraform\` runs once for each repository, at a new mirror. In the first repository, the units use a local module with 100 files.
+const METHOD = `\`warm --for terraform\` runs once for each repository, at a mirror that has only warmed one such unit. In the first repository, the units use a local module with 100 files.
 In the others, they include a \`root.hcl\` that reads the shared file, and take the version of a registry module from that file. Memory is the peak of the whole process.`
 
 interface Repository {
@@ -71,21 +71,22 @@ export async function measureManyTerragruntUnits(testbed: BenchEnvironment): Pro
 async function measureWarm(testbed: BenchEnvironment, repository: Repository): Promise<BenchReportRow[]> {
   const { name, units, unit, sharedFiles, maxMirrorCpuSeconds } = repository
   await using laptop = await TestLaptop.create()
-  const unitFiles = Array.from({ length: units }, (_, n) => [`live/u${n}/terragrunt.hcl`, unit])
-  const directory = await laptop.project({ ...sharedFiles, ...Object.fromEntries(unitFiles) })
   const [port] = await freePorts(1)
   const config = { defaultOrigin: BENCH_REGISTRY_HOST, admin: { listen: { port }, token: TOKEN } }
   await using mirror = await testbed.startMirror({ tls: false, config })
-  async function run(...args: string[]): Promise<string> {
+  async function warm(length: number): Promise<string> {
+    const unitFiles = Array.from({ length }, (_, n) => [`live/u${n}/terragrunt.hcl`, unit])
+    const directory = await laptop.project({ ...sharedFiles, ...Object.fromEntries(unitFiles) })
+    const args = ['warm', directory, '--quiet', '--for', 'terraform', '--platform', 'linux_amd64']
     const command = [...TERRAMIRROR_COMMAND, ...args, '--server', `http://127.0.0.1:${port}`, '--token', TOKEN]
     const { code, stdout, stderr } = await waitForProcessResult(laptop.start(command, { env: EXIT_USAGE_ENV }))
     if (code !== 0) throw new Error(`${name}: ${stdout.slice(-1_000)}${stderr.slice(-1_000)}`)
     return stderr
   }
-  // The first request loads the code of the admin API.
-  await run('list')
+  // The first warm loads code, and fetches the provider or module.
+  await warm(1)
   const cpuBefore = mirror.service.cpuSeconds()
-  const output = await run('warm', directory, '--quiet', '--for', 'terraform', '--platform', 'linux_amd64')
+  const output = await warm(units)
   const [, commandMB, commandSeconds] = /^used (\S+) MB and (\S+) s$/m.exec(output) ?? []
   const once = (value: unknown) => computeMedianAndRange([Number(value)])
   const mirrorCpu = once(mirror.service.cpuSeconds() - cpuBefore)

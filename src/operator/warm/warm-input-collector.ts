@@ -45,6 +45,8 @@ export class WarmInputCollector {
   readonly #local: ConfinedLocalDirectory
   readonly #hidden: ReadonlySet<string>
   readonly #variableFiles = new Map<string, TerragruntVariableFile>()
+  /** Those that were opened since their values were last recorded. */
+  readonly #openedVariableFiles = new Set<TerragruntVariableFile>()
 
   /** The files at the paths `hidden` are treated as missing. */
   constructor(local: ConfinedLocalDirectory, environment: InitEnvironment, hidden: readonly string[]) {
@@ -138,15 +140,18 @@ export class WarmInputCollector {
       const text = this.#read(path, 'variables')
       if (text !== undefined) this.#variableFiles.set(path, new TerragruntVariableFile(path, text))
     }
-    return this.#variableFiles.get(path)?.values()
+    const file = this.#variableFiles.get(path)
+    if (file !== undefined) this.#openedVariableFiles.add(file)
+    return file?.values()
   }
 
   /** Records the values that were used so far from the variable files that Terragrunt files name. */
   recordUsedVariables(): void {
-    for (const file of this.#variableFiles.values()) {
+    for (const file of this.#openedVariableFiles) {
       const { path, text } = file.redacted()
       if (this.texts.get(path) !== text) this.record(path, text)
     }
+    this.#openedVariableFiles.clear()
   }
 
   /** A file that the configuration itself reads stays whole. */

@@ -2,6 +2,7 @@ import { createRequire } from 'node:module'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { spendHclEvaluationSteps, VALUES_PER_STEP } from './evaluation-budget.ts'
 import type { ParsedTextCache } from './parsed-text-cache.ts'
+import { getCurrentScanBudget, type ScanBudget } from './scan-budget.ts'
 import {
   asHclString,
   CatchableHclError,
@@ -39,30 +40,31 @@ const YAML_FORMAT: TextFormat = { name: 'YAML', charactersPerStep: 4, decode: de
 interface DecodedText {
   readonly read: DecodedValue
   readonly steps: number
-  /** Those who were charged for `steps`. */
-  readonly payers: WeakSet<object>
+  /** The roots that were charged for `steps`. */
+  readonly payers: WeakSet<ScanBudget>
 }
 
 /** `jsondecode` and `yamldecode`. With a cache, they decode each text once. */
 export function createHclDecodeFunctions(cache?: ParsedTextCache) {
-  const functions = {
-    jsondecode: (value?: HclValue) => decodeOnce(JSON_FORMAT, asHclString(value)),
+  return {
+    jsondecode: (value?: HclValue) => decodeOnce(JSON_FORMAT, asHclString(value), cache),
     yamldecode(value?: HclValue) {
       const text = asHclString(value)
       if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
-      return decodeOnce(YAML_FORMAT, text)
+      return decodeOnce(YAML_FORMAT, text, cache)
     },
   }
-  function decodeOnce(format: TextFormat, text: string): HclValue {
-    const known = cache?.get<DecodedText>(format.name, text)?.value
-    const payer = functions
-    // A root pays for a text even if another one has decoded it, so that results do not depend on the order of roots.
-    if (known !== undefined && !known.payers.has(payer)) spendHclEvaluationSteps(known.steps)
-    const decoded = known ?? decodeAndStore(format, text, cache)
-    decoded.payers.add(payer)
-    return decoded.read()
-  }
-  return functions
+}
+
+/** Each root pays once for a text, also if another has decoded it, so that results do not depend on their order. */
+function decodeOnce(format: TextFormat, text: string, cache: ParsedTextCache | undefined): HclValue {
+  const known = cache?.get<DecodedText>(format.name, text)?.value
+  const root = getCurrentScanBudget()
+  const isPaid = root !== undefined && known?.payers.has(root)
+  if (known !== undefined && !isPaid) spendHclEvaluationSteps(known.steps)
+  const decoded = known ?? decodeAndStore(format, text, cache)
+  if (root !== undefined) decoded.payers.add(root)
+  return decoded.read()
 }
 
 function decodeAndStore(format: TextFormat, text: string, cache: ParsedTextCache | undefined): DecodedText {
@@ -74,7 +76,7 @@ function decodeAndStore(format: TextFormat, text: string, cache: ParsedTextCache
     copies += size
     spendHclEvaluationSteps(size / VALUES_PER_STEP)
   })
-  const value = { read, steps: parsingSteps + copies / VALUES_PER_STEP, payers: new WeakSet() }
+  const value = { read, steps: parsingSteps + copies / VALUES_PER_STEP, payers: new WeakSet<ScanBudget>() }
   cache?.set(format.name, text, { value, nodes: text.length / MIN_CHARACTERS_PER_VALUE + copies })
   return value
 }

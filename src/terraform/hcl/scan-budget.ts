@@ -98,6 +98,11 @@ export class ScanBudget {
   }
 }
 
+/** The budget of the root that is being read, if there is one. */
+export function getCurrentScanBudget(): ScanBudget | undefined {
+  return current.getStore()
+}
+
 /**
  * Counts work for the root that is being read, if there is one.
  * @throws ScanBudgetExceededError
