@@ -63,12 +63,23 @@ describe.runIf(process.platform === 'linux')('a process with limits', { timeout:
     ['spin', 'cpu', { cpuMs: 100 }],
     ['fillHeap', 'memory', {}],
     ['fillBuffers', 'memory', {}],
-    ['abortV8', 'memory', {}],
     ['recurse', 'size', {}],
   ] as const)('blames the task %s for the limit %s, and runs the next one', async (task, limit, options) => {
     const { run } = create(options)
     expect(await run(task)).toEqual({ kind: 'exceeded', limit })
     expect(await run('echo')).toEqual(DONE)
+  })
+
+  test('blames a task for which V8 aborts before the watchdog acts', async () => {
+    const { run } = create()
+    await run('outrunWatchdog')
+    expect(await run('fillHeap')).toEqual({ kind: 'exceeded', limit: 'memory' })
+  })
+
+  test("does not blame a task for the watchdog's verdict on the previous one", async () => {
+    const { run } = create()
+    await run('delayWatchdog')
+    expect(await run('fillBuffers')).toMatchObject({ kind: 'failed' })
   })
 
   test('does not count time in which it does not run, and ends when it is idle', async () => {

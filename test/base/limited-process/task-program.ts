@@ -1,4 +1,5 @@
 import { readFileSync, writeFileSync } from 'node:fs'
+import { Worker } from 'node:worker_threads'
 import type { TaskFiles } from '../../../src/base/limited-process/messages.ts'
 import { serveLimitedTasks } from '../../../src/base/limited-process/serve-tasks.ts'
 
@@ -6,6 +7,13 @@ const kept: unknown[] = []
 
 function forever(step: () => unknown): never {
   for (;;) step()
+}
+
+function tellWatchdogOnly(isPassed: (message: unknown) => boolean): void {
+  const { postMessage } = Worker.prototype
+  Worker.prototype.postMessage = function (message) {
+    if (isPassed(message)) postMessage.call(this, message)
+  }
 }
 
 const recurse = (): number => recurse() + 1
@@ -16,7 +24,10 @@ const TASKS = {
   spin: () => forever(() => undefined),
   fillHeap: () => forever(() => kept.push(new Array(100_000).fill(0.5))),
   fillBuffers: () => forever(() => kept.push(Buffer.alloc(1_000_000, 1))),
-  abortV8: () => new Array(30_000_000).fill(0.5).length,
+  /** Later tasks go unnoticed, as if they outran the watchdog. */
+  outrunWatchdog: () => tellWatchdogOnly((message) => message === null),
+  /** The watchdog never learns that this task has ended. */
+  delayWatchdog: () => tellWatchdogOnly(() => false),
   keepMemory: () => kept.push(Buffer.alloc(60_000_000, 1)),
   recurse,
   sleep: () => sleep(600),
