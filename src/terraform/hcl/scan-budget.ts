@@ -39,11 +39,16 @@ export class ScanBudgetExceededError extends Error {}
 export class ScanBudget {
   /** Where the scan was last, and so where it stopped once the budget is exceeded. */
   position: { readonly file: string; readonly line: number } | undefined
+  readonly #maxSteps: number
   readonly #lookups = new Set<string>()
   #spent = 0
   #spentAtPause = 0
   #parts = 0
   #isExceeded = false
+
+  constructor(maxSteps = MAX_STEPS) {
+    this.#maxSteps = maxSteps
+  }
 
   get isExceeded(): boolean {
     return this.#isExceeded
@@ -71,7 +76,7 @@ export class ScanBudget {
   /** Use `chargeScan`, which also protects the heap. */
   charge(steps: number): void {
     this.#spent += steps
-    this.#isExceeded ||= this.#spent > MAX_STEPS + this.#parts * STEPS_PER_PART
+    this.#isExceeded ||= this.#spent > this.#maxSteps + this.#parts * STEPS_PER_PART
     this.#isExceeded ||= this.#spent - this.#spentAtPause > MAX_STEPS_BETWEEN_PAUSES
     if (this.#isExceeded) throw new ScanBudgetExceededError()
   }

@@ -1,0 +1,142 @@
+import { Readable } from 'node:stream'
+import { describe, expect, it } from 'vitest'
+import { validateModuleCode } from '../../../src/terraform/hcl/module-check.ts'
+import { createRequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
+import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
+import { ScanBudget } from '../../../src/terraform/hcl/scan-budget.ts'
+import type { SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
+import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
+import {
+  createTestSourceTree,
+  expandInterpolationMarkers,
+  formatScanProblems,
+  type HclFilesByPath,
+  listRemoteModuleCalls,
+  scanRequirements,
+} from './scan-fixture.ts'
+
+const STOPPED = expect.stringContaining('reading stopped here')
+/** Enough for the calls of `callingLeaf`, but not for much more in each of them. */
+const SMALL_BUDGET = 100_000
+
+const numbered = (count: number, text: (n: number) => string) =>
+  Array.from({ length: count }, (_, n) => text(n)).join('')
+const call = (source: string, more = '', name = 'a') => `module "${name}" {\n  source = ${source}\n${more}\n}\n`
+const calls = (count: number, source: string) => numbered(count, (n) => call(source, '', `m${n}`))
+const required = (count: number, version = '"1.0.0"') =>
+  `terraform {\n  required_providers {\n${numbered(count, (n) => `p${n} = { source = "acme/p${n}", version = ${version} }\n`)}}\n}\n`
+const using = (expression: string) => call(`length(${expression}) > 0 ? "acme/net/aws" : ""`)
+const callingLeaf = (leaf: string) => ({ 'main.tf': calls(40, '"./leaf"'), 'leaf/main.tf': leaf })
+
+async function scanWithSmallBudget(tree: SourceTree, path = '') {
+  const budget = new ScanBudget(SMALL_BUDGET)
+  const scan = createRequirementScan({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, budget })
+  await scanRootRequirements({ tree, path }, scan)
+  return scan.requirements
+}
+
+describe('the budget of a root', () => {
+  it.each([
+    ['nested calls', calls(40, '"acme/net/aws"')],
+    ['computed providers', `locals {\n  v = "1.0.0"\n}\n${required(60, 'local.v')}`],
+    ['many providers to look up', required(120)],
+    ['problems', calls(40, 'var.unknown')],
+    ['a long source', call(`"./${'a'.repeat(30_000)}"`)],
+    ['a long name', call('"acme/net/aws"', '', 'a'.repeat(30_000))],
+    ['evaluation', using('[for a in range(1000) : a + a + a]')],
+    ['built strings', using(`"#{path.root}${'a'.repeat(30_000)}"`)],
+    ['the members of objects', using(`{${numbered(1_000, (n) => `a${n} = 1,`)}}`)],
+    [
+      'the defaults of a type',
+      `variable "v" {\n  type = list(object({${numbered(30, (n) => `a${n} = optional(string),`)}}))\n  default = [${'{},'.repeat(30)}]\n}\n${using('var.v')}`,
+    ],
+  ])('ends a scan with %s, and says where', async (_, leaf) => {
+    const problems = formatScanProblems(await scanWithSmallBudget(createTestSourceTree(callingLeaf(leaf))))
+    expect(problems.at(-1)).toEqual(STOPPED)
+    expect(problems.at(-1)).toMatch(/^(?:leaf\/)?main\.tf:\d+: /)
+  })
+
+  it('has room for the same calls of an ordinary module', async () => {
+    const needs = await scanWithSmallBudget(createTestSourceTree(callingLeaf(required(5) + using('"a"'))))
+    expect(needs.problems).toEqual([])
+    expect(needs.calls).toHaveLength(40)
+  })
+
+  it('counts files that are parsed for each call', async () => {
+    const files = {
+      'main.tfcomponent.hcl': numbered(40, (n) => `stack "s${n}" {\n  source = "./inner"\n}\n`),
+      'inner/main.tfcomponent.hcl': `# ${'a'.repeat(30_000)}\n`,
+    }
+    expect(formatScanProblems(await scanWithSmallBudget(createTestSourceTree(files)))).toEqual([STOPPED])
+  })
+
+  it('ends work that would block the process for long, although steps are left', async () => {
+    const include = (n: number) => `include "i${n}" {\n  path = local.costly\n}\n`
+    const costly = `${'[for a in range(1000) : '.repeat(2)}a]]`
+    const files = { 'terragrunt.hcl': `locals {\n  costly = ${costly}\n}\n${numbered(20, include)}` }
+    expect(formatScanProblems(await scanRequirements(files)).at(-1)).toEqual(STOPPED)
+  })
+
+  it('does not affect another root that shares a module', async () => {
+    const tree = createTestSourceTree({
+      'costly/main.tf': calls(230, '"acme/net/aws"') + call('"../shared"'),
+      'plain/main.tf': call('"../shared"'),
+      'shared/main.tf': `# ${'a'.repeat(200_000)}\n${required(1)}`,
+    })
+    const costly = await scanWithSmallBudget(tree, 'costly')
+    expect([costly.calls.length, formatScanProblems(costly)]).toEqual([230, [STOPPED]])
+    expect(await scanWithSmallBudget(tree, 'plain')).toMatchObject({ problems: [], providers: [{}] })
+  })
+
+  it('grows with the units of a Terragrunt stack, which each run their own init', async () => {
+    const needs = await scanWithSmallBudget(
+      createTestSourceTree({
+        'terragrunt.stack.hcl': numbered(40, (n) => `unit "u${n}" {\n  source = "./unit"\n  path = "u${n}"\n}\n`),
+        'unit/terragrunt.hcl': '',
+        'unit/main.tf': calls(10, '"acme/net/aws"'),
+      }),
+    )
+    expect(needs.problems).toEqual([])
+    expect(listRemoteModuleCalls(needs)).toHaveLength(400)
+  })
+
+  it('has room for 20,000 calls by default', async () => {
+    const files = { 'main.tf': calls(100, '"./a"'), 'a/main.tf': calls(199, '"acme/net/aws"') }
+    const needs = await scanRequirements(files)
+    expect([needs.calls.length, needs.problems]).toEqual([19_900, []])
+  })
+})
+
+describe('what a module declares', () => {
+  it('is listed once, however often the module is called', async () => {
+    const needs = await scanRequirements({ ...callingLeaf(required(3)), 'leaf/broken.tf': 'oops' })
+    expect([needs.providers.length, needs.problems.length]).toEqual([3, 1])
+  })
+
+  it('is required if any call of the module is, whichever comes first', async () => {
+    const [computed, literal] = [call('"./#{"leaf"}#{""}"', '', 'a'), call('"./leaf"', '', 'b')]
+    for (const text of [computed + literal, literal + computed]) {
+      const checkout = createTestSourceTree({ 'main.tf': text, 'leaf/main.tf': required(1) })
+      // Without `exists`, the files are a package, in which a computed call is optional.
+      Reflect.deleteProperty(checkout.files, 'exists')
+      expect((await scanWithSmallBudget(checkout)).providers).toContainEqual(
+        expect.objectContaining({ optional: false }),
+      )
+    }
+  })
+})
+
+describe('the check before publishing', () => {
+  const check = (files: HclFilesByPath) => {
+    const toFile = (text: string) => ({ size: text.length, read: () => Readable.from([Buffer.from(text)]) })
+    const entries = Object.entries(expandInterpolationMarkers(files))
+    return validateModuleCode(new Map(entries.map(([path, text]) => [path, toFile(text)])), {})
+  }
+
+  it.each([
+    ['calls multiply', callingLeaf(calls(1_000, '"acme/net/aws"'))],
+    ['templates are nested', { 'main.tf': `locals {\n  a = ${'"-#{'.repeat(100)}"${'a'.repeat(200_000)}"${'}"'.repeat(100)}\n}\n` }],
+  ])('stops if %s, and says that it did not check everything', async (_, files) => {
+    expect(await check(files)).toMatchObject({ errors: [], warnings: expect.arrayContaining([expect.stringContaining('not checked')]) })
+  })
+})
