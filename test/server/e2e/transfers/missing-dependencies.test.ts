@@ -233,6 +233,19 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
     expect(await listGaps('caller')).toEqual([])
   })
 
+  test('every export says that it could not check a module that is too costly to read', async () => {
+    const calls = Array.from({ length: 100 }, (_, n) => [`m${n}`, { source: './costly' }])
+    const files = {
+      'main.tf': formatModuleCalls(Object.fromEntries(calls)),
+      'costly/main.tf': call(`./${'a'.repeat(900_000)}`),
+    }
+    await airGap.run('warm', await publishModule('costly', '1.0.0', { 'main.tf': '' }))
+    await airGap.run('warm', '--no-follow-modules', await publishModule('costly', '1.1.0', files))
+    const exportIt = () => runAdminCommand(airGap.online, 'export', airGap.testbed.newPath(), 'acme/costly/aws')
+    const unchecked = { stderr: expect.stringMatching(/could not be checked: .*reading stopped here/) }
+    expect([await exportIt(), await exportIt()]).toMatchObject([unchecked, unchecked])
+  })
+
   test("missing dependencies are ignored in a module's examples, new directories and never-working directories", async () => {
     const old = { 'main.tf': '', 'examples/main.tf': '', 'unused/main.tf': formatProviderRequirement('first') }
     await airGap.pin('quiet', await publishModule('quiet', '1.0.0', old))

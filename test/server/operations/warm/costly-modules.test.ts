@@ -6,7 +6,7 @@ const HOST = 'registry.example.test'
 const calls = (count: number, source: string) =>
   Array.from({ length: count }, (_, n) => `module "m${n}" {\n  source = "${source}"\n}\n`).join('')
 
-it('a fetched module that is too costly to read is not covered, and other roots are still warmed', async () => {
+it('a fetched module that is too costly to read ends the walk of its root, and other roots are still warmed', async () => {
   const fixture = createWarmFixture()
   const publish = (name: string, text: string) =>
     fixture.modulesUpstream.publish(`acme/${name}/aws`, '1.0.0', { 'main.tf': text })
@@ -14,8 +14,9 @@ it('a fetched module that is too costly to read is not covered, and other roots 
   publish('costly', `module "${'a'.repeat(900_000)}" {\n  source = "${HOST}/acme/leaf/aws"\n}\n`)
   publish('leaf', '')
   publish('plain', '')
+  publish('late', '')
   const configuration = {
-    'costly/main.tf': calls(200, `${HOST}/acme/costly/aws`),
+    'costly/main.tf': `${calls(200, `${HOST}/acme/costly/aws`)}module "z" {\n  source = "${HOST}/acme/late/aws"\n}\n`,
     'plain/main.tf': calls(1, `${HOST}/acme/plain/aws`),
   }
   const { job, outcomes } = await runWarmJob(fixture, { configuration, configurationRoots: ['costly', 'plain'] })
@@ -23,4 +24,5 @@ it('a fetched module that is too costly to read is not covered, and other roots 
     { file: `${HOST}/acme/costly/aws 1.0.0 //main.tf`, reason: expect.stringContaining('reading stopped here') },
   ])
   expect(outcomes[`${HOST}/acme/plain/aws 1.0.0`]).toBe('done')
+  expect(outcomes).not.toHaveProperty([`${HOST}/acme/late/aws 1.0.0`])
 })
