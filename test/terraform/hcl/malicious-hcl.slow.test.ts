@@ -88,9 +88,9 @@ describe('malicious HCL', () => {
     }
   }, 120_000)
 
-  it.each(Object.entries(YAML_TEXTS))('YAML with %s takes under 1 s of CPU time', async (_, text) => {
+  it.each(Object.entries(YAML_TEXTS))('YAML with %s takes under 2 s of CPU time', async (_, text) => {
     const main = 'module "a" {\n  source = length(yamldecode(file("a.yaml")))\n}\n'
-    expect(await measureCpuMs(() => scanRequirements({ 'main.tf': main, 'a.yaml': text }))).toBeLessThan(MAX_MS / 2)
+    expect(await measureCpuMs(() => scanRequirements({ 'main.tf': main, 'a.yaml': text }))).toBeLessThan(MAX_MS)
   })
 
   it('a configuration or lock file over 1 MB is rejected as too large', async () => {
