@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { writeFile } from 'node:fs/promises'
 import { Worker } from 'node:worker_threads'
+import { hasErrorCode } from '../errors.ts'
 import { ignoreSignal } from '../runtime/service-signals.ts'
 import type {
   LimitedProcessReply,
@@ -45,6 +46,7 @@ async function attempt(work: () => unknown): Promise<TaskOutcome> {
   try {
     return { kind: 'done', value: await work() }
   } catch (error) {
+    if (hasErrorCode(error, 'OUT_OF_MEMORY')) return { kind: 'exceeded', limit: 'memory' }
     if (error instanceof RangeError) return { kind: 'exceeded', limit: 'size' }
     return { kind: 'failed', reason: 'had an internal error', detail: (error as Error).stack }
   }

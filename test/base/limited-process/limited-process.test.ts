@@ -63,6 +63,7 @@ describe.runIf(process.platform === 'linux')('a process with limits', { timeout:
     ['spin', 'cpu', { cpuMs: 100 }],
     ['fillHeap', 'memory', {}],
     ['fillBuffers', 'memory', {}],
+    ['giveUp', 'memory', {}],
     ['recurse', 'size', {}],
   ] as const)('blames the task %s for the limit %s, and runs the next one', async (task, limit, options) => {
     const { run } = create(options)

@@ -1,5 +1,6 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import { Worker } from 'node:worker_threads'
+import { MirrorError } from '../../../src/base/errors.ts'
 import type { TaskFiles } from '../../../src/base/limited-process/messages.ts'
 import { serveLimitedTasks } from '../../../src/base/limited-process/serve-tasks.ts'
 
@@ -30,6 +31,7 @@ const TASKS = {
   delayWatchdog: () => tellWatchdogOnly(() => false),
   keepMemory: () => kept.push(Buffer.alloc(60_000_000, 1)),
   recurse,
+  giveUp: () => Promise.reject(new MirrorError('OUT_OF_MEMORY', 'the heap is almost full', {})),
   sleep: () => sleep(600),
   throw: () => JSON.parse('{'),
   /** Creates the file that `started` names, and never returns to the event loop. */
