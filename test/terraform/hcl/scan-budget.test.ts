@@ -135,8 +135,14 @@ describe('the check before publishing', () => {
 
   it.each([
     ['calls multiply', callingLeaf(calls(1_000, '"acme/net/aws"'))],
-    ['templates are nested', { 'main.tf': `locals {\n  a = ${'"-#{'.repeat(100)}"${'a'.repeat(200_000)}"${'}"'.repeat(100)}\n}\n` }],
+    [
+      'templates are nested',
+      { 'main.tf': `locals {\n  a = ${'"-#{'.repeat(100)}"${'a'.repeat(200_000)}"${'}"'.repeat(100)}\n}\n` },
+    ],
   ])('stops if %s, and says that it did not check everything', async (_, files) => {
-    expect(await check(files)).toMatchObject({ errors: [], warnings: expect.arrayContaining([expect.stringContaining('not checked')]) })
+    expect(await check(files)).toMatchObject({
+      errors: [],
+      warnings: expect.arrayContaining([expect.stringContaining('not checked')]),
+    })
   })
 })

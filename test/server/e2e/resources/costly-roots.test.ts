@@ -6,7 +6,7 @@ import { PROGRAM_ENTRY_POINT } from '../../../programs.ts'
 
 test('roots that each fit their budget, but not the heap together, fail their warm and not the mirror', async () => {
   await using origin = await startOrigin()
-  const program = [process.execPath, '--max-old-space-size=128', PROGRAM_ENTRY_POINT]
+  const program = [process.execPath, '--max-old-space-size=128', PROGRAM_ENTRY_POINT] as const
   await using mirror = await spawnMirror({ origin, program })
   const warm = (count: number) => {
     const roots = Array.from({ length: count }, (_, n) => `root${n}`)
