@@ -3,21 +3,12 @@ import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { getTerraformFileKind } from './file-names.ts'
-import {
-  checkFilePathsInModuleCode,
-  expressionToPathPattern,
-  type FileReferenceCandidate,
-  isOutsideModulePackage,
-  listLocalAndVarPathPatterns,
-  PATH_MODULE_MARKER,
-} from './file-references.ts'
-import { type HclBody, type HclExpression, isExpressionKind } from './hcl-body.ts'
-import { HclFileError, MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
+import { type FileReferenceCandidate, isOutsideModulePackage } from './file-references.ts'
+import { MAX_HCL_FILE_LENGTH } from './hcl-file-error.ts'
+import { checkModuleContents, findModuleStrings, NOT_UTF8 } from './module-contents.ts'
 import { scanModuleRequirements, scanSymbolLibrary } from './module-requirements.ts'
 import { createRequirementScan, type RequirementScanProblem, scanWithinBudget } from './requirement-scan.ts'
-import { chargeScan, pauseScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
 import { createInMemorySourceFileSystem, getSourceTreeParentPath, SourceTree } from './source-tree.ts'
-import { KNOWN_BLOCK_TYPES } from './unknown-blocks.ts'
 
 /** The files of a module package, by path. */
 export type ModulePackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
@@ -49,15 +40,9 @@ export interface ModuleCodeValidationResult extends ModuleCodeValidationFindings
 
 const MAX_TOTAL_BYTES = 32_000_000
 const MAX_FINDINGS = 20
-const TOO_LARGE_TO_CHECK =
-  'The blocks and file paths were not checked, because the module has too many. Run terraform validate on it.'
 /** Callers do not use these directories, and test fixtures are often broken on purpose. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
-const NOT_UTF8 = '\ufffd'
 const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
-/** The functions and arguments that read a file, or run a program that can. */
-const READS_FILE =
-  /^(?:(?:core::)?(?:template)?file\w*|\w+_(?:file|dir|path|package)|source|command|program|scripts?|chart|context)$/
 
 /** True for a file that clients read as part of a module. */
 export function isTfOrTofuFile(path: string): boolean {
@@ -77,7 +62,7 @@ export async function validateModuleCode(
   files: ModulePackageFiles,
   options: ModuleCodeValidationOptions,
 ): Promise<ModuleCodeValidationResult> {
-  const { signal } = options
+  const { signal, leftOut = [] } = options
   const texts = await readTexts(files)
   const moduleFiles = [...texts.keys()].filter(isTfOrTofuFile)
   const isLibrary = listEntryDirectories(moduleFiles).length === 0
@@ -105,7 +90,10 @@ export async function validateModuleCode(
     }
   }
   const usedFiles = ownFiles.filter((path) => used.has(getSourceTreeParentPath(path)))
-  const contents = await checkContentsWithinBudget(tree, usedFiles.filter(isTfOrTofuFile), { ...options, files })
+  const contents = await checkModuleContents(tree, usedFiles.filter(isTfOrTofuFile), {
+    paths: [...files.keys(), ...leftOut],
+    signal,
+  })
   const isCallable = (path: string, isIntended: boolean): boolean =>
     used.has(path) ||
     (!SAMPLES.test(path) && (isIntended || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
@@ -123,7 +111,10 @@ export async function validateModuleCode(
   }
   const listTexts = async () => {
     const callable = moduleFiles.filter((path) => isCallable(getSourceTreeParentPath(path), true))
-    return [...contents.texts, ...(await Array.fromAsync(findStrings(tree, callable, { isCertain: false, signal })))]
+    return [
+      ...contents.texts,
+      ...(await Array.fromAsync(findModuleStrings(tree, callable, { isCertain: false, signal }))),
+    ]
   }
   const isLibraryFile = (path: string) => isSymbolsFile(path) && libraries.has(getSourceTreeParentPath(path))
   return {
@@ -182,143 +173,6 @@ function describe({
   return isOutsideModulePackage(directory)
     ? `${location} calls ${directory}, which is outside the module. Publish it as its own module and call it by its address, or publish a directory that contains both.`
     : `${location} calls ${directory}, which has no ${isLibrary ? '.sym.hcl' : '.tf'} file in this release. Correct the source, or add the directory.`
-}
-
-type CheckedContents = ModuleCodeValidationFindings & { readonly texts: FileReferenceCandidate[] }
-type ContentOptions = ModuleCodeValidationOptions & { readonly files: ModulePackageFiles }
-
-async function checkContentsWithinBudget(
-  tree: SourceTree,
-  usedFiles: readonly string[],
-  options: ContentOptions,
-): Promise<CheckedContents> {
-  try {
-    return await new ScanBudget().run(() => checkContents(tree, usedFiles, options))
-  } catch (error) {
-    if (!(error instanceof ScanBudgetExceededError)) throw error
-    return { errors: [], warnings: [TOO_LARGE_TO_CHECK], texts: [] }
-  }
-}
-
-/** Checks what the requirement scan ignores: block types, the encoding, and paths like `"${path.module}/…"`. */
-async function checkContents(
-  tree: SourceTree,
-  usedFiles: readonly string[],
-  { files, signal, leftOut = [] }: ContentOptions,
-): Promise<CheckedContents> {
-  const errors: string[] = []
-  const reject = (file: string, line: number, reason: string) => {
-    chargeScan(SCAN_STEPS.location)
-    errors.push(`${file}:${line} is not valid: ${reason}.`)
-  }
-  for (const file of usedFiles) {
-    await pauseScan({ signal })
-    const body = parseOrSkip(tree, file)
-    for (const line of file.endsWith('.json') ? [] : findUnsupportedBlockLines(body)) {
-      reject(file, line, 'it is not a block that a module can have')
-    }
-    for (const { node, line } of walkExpressions(body)) {
-      if (typeof node === 'string' && node.includes(NOT_UTF8)) reject(file, line, 'save it as UTF-8')
-    }
-  }
-  const texts = await Array.fromAsync(findStrings(tree, usedFiles, { isCertain: true, signal }))
-  const found = await checkFilePathsInModuleCode(texts, [...files.keys(), ...leftOut])
-  return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
-}
-
-/**
- * With `isCertain`, yields only strings that use `path.module`. Otherwise yields all strings, with the defaults of
- * variables filled in. Defaults are left out for a module that cannot read the files that they name.
- */
-async function* findStrings(
-  tree: SourceTree,
-  files: readonly string[],
-  { isCertain, signal }: ModuleCodeValidationOptions & { readonly isCertain: boolean },
-): AsyncGenerator<FileReferenceCandidate> {
-  const values = new Map<string, string>()
-  const readers = isCertain ? undefined : findFileReaders(tree, files)
-  const parse = (file: string): HclBody => {
-    const body = parseOrSkip(tree, file)
-    if (readers?.has(getSourceTreeParentPath(file)) !== false) return body
-    return { ...body, blocks: body.blocks.filter(({ type }) => type !== 'variable') }
-  }
-  for (const file of files) {
-    await pauseScan({ signal })
-    for (const [name, value] of listLocalAndVarPathPatterns(parse(file))) {
-      if (!isCertain || value.startsWith(PATH_MODULE_MARKER))
-        values.set(`${getSourceTreeParentPath(file)}/${name}`, value)
-    }
-  }
-  for (const file of files) {
-    await pauseScan({ signal })
-    for (const { node, line, isOutput, isText } of walkExpressions(parse(file))) {
-      const text = isText
-        ? expressionToPathPattern(node, (name) => values.get(`${getSourceTreeParentPath(file)}/${name}`))
-        : '*'
-      const mayBePath = isCertain ? text.includes(PATH_MODULE_MARKER) : text !== '*'
-      if (!mayBePath) continue
-      chargeScan(SCAN_STEPS.location + text.length * SCAN_STEPS.character)
-      yield { file, line, text, isOutput, isCertain }
-    }
-  }
-}
-
-/** The modules that may read a file or use `path.module`. If there are any, so may each that calls a local module. */
-function findFileReaders(tree: SourceTree, files: readonly string[]): Set<string> {
-  const [readers, callers] = [new Set<string>(), new Set<string>()]
-  for (const file of files) {
-    const module = getSourceTreeParentPath(file)
-    if (file.endsWith('.json')) readers.add(module)
-    for (const { node, name, isText } of walkExpressions(parseOrSkip(tree, file))) {
-      const text = expressionToPathPattern(node)
-      const reads = (isText && READS_FILE.test(name)) || (isExpressionKind(node, 'call') && READS_FILE.test(node.name))
-      if (reads || text.includes(PATH_MODULE_MARKER)) readers.add(module)
-      else if (name === 'source' && text.startsWith('.')) callers.add(module)
-    }
-  }
-  return readers.size > 0 ? new Set([...readers, ...callers]) : readers
-}
-
-/** A file that does not parse has been reported already. */
-function parseOrSkip(tree: SourceTree, file: string): HclBody {
-  try {
-    return tree.parse(file, {})
-  } catch (error) {
-    if (!(error instanceof HclFileError)) throw error
-    return { attributes: new Map(), blocks: [] }
-  }
-}
-
-function findUnsupportedBlockLines({ attributes, blocks }: HclBody): number[] {
-  return [...attributes.values(), ...blocks.filter(({ type }) => !KNOWN_BLOCK_TYPES.module.test(type))].map(
-    ({ line }) => line,
-  )
-}
-
-/** Yields every node of every expression. `isText` is false for descriptions and fragments of longer strings. */
-function* walkExpressions(
-  { attributes, blocks }: HclBody,
-  owner = '',
-): Generator<{ node: HclExpression; name: string; line: number; isOutput: boolean; isText: boolean }> {
-  for (const [name, { value, line }] of attributes) {
-    const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
-    const namesNoFile =
-      name === 'description' || name === 'error_message' || (/^(?:module|symbols)$/.test(owner) && name === 'source')
-    const nodes = [{ node: value, isFragment: false }]
-    for (const { node, isFragment } of nodes) {
-      yield { node, name, line, isOutput, isText: !namesNoFile && !isFragment }
-      if (typeof node !== 'object' || node === null) continue
-      const joins =
-        isExpressionKind(node, 'template') || (isExpressionKind(node, 'call') && expressionToPathPattern(node) !== '*')
-      const passesOn = isFragment && (!('kind' in node) || isExpressionKind(node, 'list'))
-      for (const [key, inner] of Object.entries(node)) {
-        const isSyntax =
-          typeof inner === 'string' && (/^(?:kind|name|\w+Name)$/.test(key) || isExpressionKind(node, 'index'))
-        nodes.push({ node: inner, isFragment: joins || passesOn || isSyntax })
-      }
-    }
-  }
-  for (const { type, labels, body } of blocks) yield* walkExpressions(body, type === 'resource' ? labels[0] : type)
 }
 
 function limitFindings(findings: readonly string[]): readonly string[] {

@@ -1,27 +1,19 @@
 import { posix } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
-import { getOrCompute } from '../../base/get-or-compute.ts'
-import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { scanComputedProviders } from './computed-providers.ts'
-import { HclModuleFileMerger, type ModuleConfiguration } from './configuration.ts'
-import { type ModuleCallBlock, readFileDeclarations, TF_JSON_BLOCK_SCHEMA } from './configuration-file.ts'
+import type { ModuleConfiguration } from './configuration.ts'
+import { type ModuleCallBlock, readFileDeclarations } from './configuration-file.ts'
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
-import {
-  getTerraformFileKind,
-  isOverrideFile,
-  isTofuFile,
-  selectTerraformOrTofuFiles,
-  tofuToTfFileName,
-} from './file-names.ts'
+import { getTerraformFileKind, selectTerraformOrTofuFiles } from './file-names.ts'
 import { getBlocksOfType, type HclBody } from './hcl-body.ts'
 import { evaluateSource, readTfVar } from './init-environment.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
 import { LOCK_FILE_NAME } from './lock-file.ts'
 import { scanLockFile } from './lock-file-scan.ts'
+import { addModuleDeclarationsOnce, mergeModuleFiles } from './module-declarations.ts'
 import { createHclModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
-  addProviderToScan,
   createRequirementLocation,
   evaluateHclOrReportProblem,
   evaluateHclStringArgument,
@@ -33,7 +25,7 @@ import {
   scanWithinBudget,
 } from './requirement-scan.ts'
 import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
-import { joinSourceTreePath, type SourceDirectory, type SourceTree } from './source-tree.ts'
+import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
 import { findVarInTfCliArgsEnv } from './variable-arguments.ts'
@@ -74,9 +66,6 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
   reason: 'the call leads back to one of its callers, so it is not followed',
 } as const
 
-/** The lists of providers that a module's declarations were added to, and whether as optional ones. */
-const declarations = new WeakMap<ModuleConfiguration, WeakMap<InitRequirements['providers'], boolean>>()
-
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
 const TEST_DIRECTORY = 'tests'
@@ -116,7 +105,7 @@ export async function scanRootModule(
     return value === undefined ? undefined : type.read(value)
   }
   const tests = await readTests(directory, scan)
-  const merger = await mergeFiles(directory, names, scan)
+  const merger = await mergeModuleFiles(directory, names, scan)
   // Only OpenTofu installs the providers that test files configure, and applies their versions to the root.
   for (const { file, body } of scan.client === 'tofu' ? tests : []) {
     merger.addTestProviders(file, () => readFileDeclarations({ ...body, blocks: getBlocksOfType(body, 'provider') }))
@@ -153,7 +142,7 @@ export async function scanModuleRequirements(
   const merge = async () => {
     // Other scans share the result, so canceling this scan must not abort it.
     const shared = { ...scan, signal: undefined }
-    return (await mergeFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
+    return (await mergeModuleFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
   }
   const configuration = await tree.memoize(`module ${scan.client} ${path}`, () => scan.budget.runShared(merge))
   await scanConfiguration(configuration, directory, scan, caller)
@@ -174,23 +163,6 @@ export async function scanModuleOrLibrary(directory: SourceDirectory, scan: Requ
     await scanModuleRequirements(directory, scan)
     await scanSymbolLibrary(directory, scan)
   })
-}
-
-/** Adds the providers and problems of a merged configuration. */
-export function addDeclaredProvidersToScan(
-  { providers, problems }: ModuleConfiguration,
-  tree: SourceTree,
-  scan: RequirementScan,
-): void {
-  const withLocation = <T extends { file: string; line: number }>(each: T) => ({
-    ...each,
-    ...createRequirementLocation({ tree, path: each.file }, each.line, scan),
-  })
-  for (const provider of providers) addProviderToScan(withLocation(provider), scan)
-  for (const problem of problems.map(withLocation)) {
-    const isInTest = getTerraformFileKind(posix.basename(problem.file)) === 'test'
-    scan.requirements.problems.push({ ...problem, optional: problem.optional || isInTest })
-  }
 }
 
 /**
@@ -332,53 +304,12 @@ async function scanConfiguration(
   { inputs, root = directory.path, chain = [directory.path] }: ModuleCallContext,
 ): Promise<HclEvaluationScope> {
   await pauseScan(scan)
-  if (markAsDeclared(configuration, scan)) {
-    await detectClientsFromFiles(directory, scan)
-    addDeclaredProvidersToScan(configuration, directory.tree, scan)
-  }
+  await addModuleDeclarationsOnce(configuration, directory, scan)
   const scope = createHclModuleScope(configuration, { directory, root, inputs })
   await scanComputedProviders(configuration, { tree: directory.tree, scope }, scan)
   for (const block of configuration.libraries) await scanSymbolsBlock(block, directory, scan, [])
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope
-}
-
-/** False if the scan has the declarations already. They are the same in every call, and nested calls multiply. */
-function markAsDeclared(configuration: ModuleConfiguration, { requirements, optional }: RequirementScan): boolean {
-  const declared = getOrCompute(declarations, configuration, () => new WeakMap())
-  // An optional declaration does not replace a required one.
-  const wasOptional = declared.get(requirements.providers)
-  if (wasOptional === false || wasOptional === optional) return false
-  declared.set(requirements.providers, optional)
-  return true
-}
-
-async function detectClientsFromFiles(
-  { tree, path }: SourceDirectory,
-  { requirements }: RequirementScan,
-): Promise<void> {
-  const names = new Set(await tree.files.list(path))
-  for (const name of [...names].filter(isTofuFile)) {
-    requirements.clients.add('tofu')
-    if (names.has(tofuToTfFileName(name))) requirements.clients.add('terraform')
-  }
-}
-
-async function mergeFiles(
-  { tree, path }: SourceDirectory,
-  names: readonly string[],
-  scan: RequirementScan,
-): Promise<HclModuleFileMerger> {
-  const merger = new HclModuleFileMerger(DEFAULT_REGISTRIES[scan.client])
-  const files = selectTerraformOrTofuFiles(names, 'module', scan.client)
-  for (const name of [...files.filter((each) => !isOverrideFile(each)), ...files.filter(isOverrideFile)]) {
-    const file = joinSourceTreePath(path, name)
-    const parse = () => tree.parseOnce('declarations', file, TF_JSON_BLOCK_SCHEMA, readFileDeclarations)
-    if (isOverrideFile(name)) merger.override(file, parse)
-    else merger.add(file, parse)
-    await pauseScan(scan)
-  }
-  return merger
 }
 
 async function readTests(

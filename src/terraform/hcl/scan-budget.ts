@@ -42,7 +42,7 @@ export class ScanBudget {
   readonly #maxSteps: number
   readonly #lookups = new Set<string>()
   #spent = 0
-  #spentAtPause = 0
+  #spentSincePause = 0
   #parts = 0
   #isExceeded = false
 
@@ -69,22 +69,23 @@ export class ScanBudget {
     try {
       return await own.run(work)
     } finally {
+      this.#isExceeded ||= own.#isExceeded
       this.chargeInBackground(own.#spent)
     }
   }
 
   /** Use `chargeScan`, which also protects the heap. */
   charge(steps: number): void {
-    this.#spent += steps
-    this.#isExceeded ||= this.#spent > this.#maxSteps + this.#parts * STEPS_PER_PART
-    this.#isExceeded ||= this.#spent - this.#spentAtPause > MAX_STEPS_BETWEEN_PAUSES
+    this.#spentSincePause += steps
+    this.#isExceeded ||= this.#spentSincePause > MAX_STEPS_BETWEEN_PAUSES
+    this.chargeInBackground(steps)
     if (this.#isExceeded) throw new ScanBudgetExceededError()
   }
 
   /** Counts work that does not block the process. The next `charge` fails if it was too much. */
   chargeInBackground(steps: number): void {
     this.#spent += steps
-    this.#spentAtPause += steps
+    this.#isExceeded ||= this.#spent > this.#maxSteps + this.#parts * STEPS_PER_PART
   }
 
   chargeLookup(name: string): void {
@@ -94,7 +95,7 @@ export class ScanBudget {
   }
 
   notePause(): void {
-    this.#spentAtPause = this.#spent
+    this.#spentSincePause = 0
   }
 
   /** Adds room for a part that runs its own `init`, such as a unit of a Terragrunt stack. */

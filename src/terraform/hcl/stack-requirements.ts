@@ -5,8 +5,8 @@ import { evaluateExpression } from './evaluation.ts'
 import { selectTerraformOrTofuFiles } from './file-names.ts'
 import type { HclBlock } from './hcl-body.ts'
 import type { HclJsonBlockSchema } from './json-syntax.ts'
+import { addDeclaredProvidersToScan } from './module-declarations.ts'
 import {
-  addDeclaredProvidersToScan,
   type CalledModuleScanner,
   type ModuleCallContext,
   scanModuleCall,
