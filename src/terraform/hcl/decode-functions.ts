@@ -50,7 +50,7 @@ export function createHclDecodeFunctions(cache?: ParsedTextCache) {
     jsondecode: (value?: HclValue) => decodeOnce(JSON_FORMAT, asHclString(value), cache),
     yamldecode(value?: HclValue) {
       const text = asHclString(value)
-      if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError('the YAML text is too large')
+      if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError(`yamldecode() gets a text with more than ${MAX_YAML_LENGTH} characters`)
       return decodeOnce(YAML_FORMAT, text, cache)
     },
   }

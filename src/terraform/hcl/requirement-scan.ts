@@ -147,7 +147,7 @@ export async function scanWithinBudget(
   const { budget, requirements } = scan
   // Only the outermost caller reports it, because an inner one may discard its problems.
   if (budget.isCurrent) return void (await work())
-  budget.position ??= { file: start.tree.describe(start.path) || '.', line: 1 }
+  budget.root ??= start.tree.describe(start.path) || '.'
   budget.notePause()
   try {
     await budget.run(work)
@@ -162,10 +162,11 @@ export function describeExceededBudget({
   optional,
   isExtra,
 }: RequirementScan): RequirementScanProblem & RequirementLocation {
-  const { file = '.', line = 1 } = budget.position ?? {}
-  const reason = 'reading stopped here, because its root leads to too many calls, providers and expressions'
+  const { root = '.', position } = budget
+  const { file, line } = position ?? { file: root, line: 1 }
+  const reason = `reading stopped here, because the root "${root}" takes more work to read than about 30,000 module calls`
   const remedy =
-    'Look for nested calls that multiply. Add what the root needs to the command by name, and skip it with --exclude.'
+    'Split the root, or add what it needs to the command by name and skip it with --exclude.'
   return { file, line, optional, ...(isExtra && { isExtra }), kind: 'unknown', reason, remedy }
 }
 

@@ -7,7 +7,8 @@ import { assertHeapHasRoom } from '../../base/runtime/heap-limit.ts'
  * steps of about a microsecond. What stays in memory counts for more than its time.
  */
 
-const MAX_STEPS = 10_000_000
+/** At least 20,000 calls of ordinary modules. */
+const MAX_STEPS = 15_000_000
 /** Without a pause, the process serves no one. */
 const MAX_STEPS_BETWEEN_PAUSES = 1_000_000
 const STEPS_PER_PART = 20_000
@@ -37,6 +38,8 @@ export class ScanBudgetExceededError extends Error {}
 
 /** The work that one root may cause, with all modules that it calls. */
 export class ScanBudget {
+  /** The directory that was read first, as messages name it. */
+  root: string | undefined
   /** Where the scan was last, and so where it stopped once the budget is exceeded. */
   position: { readonly file: string; readonly line: number } | undefined
   readonly #maxSteps: number

@@ -84,7 +84,7 @@ describe('the budget of a root', () => {
       'shared/main.tf': `# ${'a'.repeat(200_000)}\n${required(1)}`,
     })
     const costly = await scanWithSmallBudget(tree, 'costly')
-    expect([costly.calls.length, formatScanProblems(costly)]).toEqual([230, [STOPPED]])
+    expect([costly.calls.length, formatScanProblems(costly)]).toEqual([230, [expect.stringContaining('the root "costly"')]])
     expect(await scanWithSmallBudget(tree, 'plain')).toMatchObject({ problems: [], providers: [{}] })
   })
 
@@ -100,10 +100,10 @@ describe('the budget of a root', () => {
     expect(listRemoteModuleCalls(needs)).toHaveLength(400)
   })
 
-  it('has room for 20,000 calls by default', async () => {
-    const files = { 'main.tf': calls(100, '"./a"'), 'a/main.tf': calls(199, '"acme/net/aws"') }
+  it('has room for 30,000 calls by default', async () => {
+    const files = { 'main.tf': calls(100, '"./a"'), 'a/main.tf': calls(299, '"acme/net/aws"') }
     const needs = await scanRequirements(files)
-    expect([needs.calls.length, needs.problems]).toEqual([19_900, []])
+    expect([needs.calls.length, needs.problems]).toEqual([29_900, []])
   })
 })
 
@@ -134,7 +134,7 @@ describe('the check before publishing', () => {
   }
 
   it.each([
-    ['calls multiply', callingLeaf(calls(1_000, '"acme/net/aws"'))],
+    ['calls multiply', callingLeaf(calls(1_500, '"acme/net/aws"'))],
     [
       'templates are nested',
       { 'main.tf': `locals {\n  a = ${'"-#{'.repeat(100)}"${'a'.repeat(200_000)}"${'}"'.repeat(100)}\n}\n` },

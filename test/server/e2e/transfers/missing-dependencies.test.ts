@@ -234,7 +234,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('a newer module version', ()
   })
 
   test('every export says that it could not check a module that is too costly to read', async () => {
-    const calls = Array.from({ length: 100 }, (_, n) => [`m${n}`, { source: './costly' }])
+    const calls = Array.from({ length: 200 }, (_, n) => [`m${n}`, { source: './costly' }])
     const files = {
       'main.tf': formatModuleCalls(Object.fromEntries(calls)),
       'costly/main.tf': call(`./${'a'.repeat(900_000)}`),
