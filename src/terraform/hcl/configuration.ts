@@ -19,6 +19,7 @@ import type { HclBlock, HclExpressionWithLine } from './hcl-body.ts'
 import { type ProviderRequirement, ProviderRequirementSet } from './provider-requirements.ts'
 import { getImpliedProviderSource, parseProviderSource } from './provider-source.ts'
 import { type FileAndLine, hclFileErrorToProblem, type RequirementScanProblem } from './requirement-scan.ts'
+import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
 
 /** The merged declarations of all files of one module. Module calls are not followed. */
 export interface ModuleConfiguration extends Pick<TerraformFileDeclarations, 'locals' | 'variables' | 'hasBackend'> {
@@ -52,6 +53,8 @@ export class HclModuleFileMerger {
   readonly #uses = new Map<string, WithFile<ImplicitProviderRequirement>>()
   readonly #imports: WithFile<ImplicitProviderRequirement>[] = []
   readonly #calls = new Map<string, WithFile<ModuleCallBlock>>()
+  /** By the name of a call. These are copies, because other modules share the parsed files. */
+  readonly #overriddenArguments = new Map<string, Map<string, HclExpressionWithLine>>()
   readonly #libraries: WithFile<HclBlock>[] = []
   readonly #values = {
     locals: new Map<string, HclExpressionWithLine>(),
@@ -99,11 +102,7 @@ export class HclModuleFileMerger {
       })
     }
     for (const each of found.uses) if (each.explicit) this.#uses.set(each.key, { ...each, file })
-    for (const each of found.calls) {
-      const base = this.#calls.get(each.name)
-      if (base === undefined) this.#missingBase(file, `module ${each.name}`, each.line)
-      else this.#calls.set(each.name, { ...base, attributes: new Map([...base.attributes, ...each.attributes]) })
-    }
+    for (const each of found.calls) this.#overrideCall(file, each)
   }
 
   /** Adds the `provider` blocks of a test file, which may repeat those of the module. */
@@ -140,6 +139,18 @@ export class HclModuleFileMerger {
       libraries: this.#limit(this.#libraries, 'symbols blocks'),
       problems: [...this.#problems, ...this.#warnings].slice(0, MAX_PROBLEMS),
     }
+  }
+
+  #overrideCall(file: string, { name, line, attributes: overriding }: ModuleCallBlock): void {
+    const base = this.#calls.get(name)
+    if (base === undefined) return void this.#missingBase(file, `module ${name}`, line)
+    chargeScan(overriding.size * SCAN_STEPS.copy)
+    const attributes = getOrCompute(this.#overriddenArguments, name, () => {
+      chargeScan(base.attributes.size * SCAN_STEPS.copy)
+      return new Map(base.attributes)
+    })
+    for (const [argument, value] of overriding) attributes.set(argument, value)
+    this.#calls.set(name, { ...base, attributes })
   }
 
   /** Returns the source for each local name, or undefined if the source is unknown. */
@@ -210,6 +221,7 @@ export class HclModuleFileMerger {
   #read(file: string, parse: () => TerraformFileDeclarations): TerraformFileDeclarations | undefined {
     try {
       const found = parse()
+      chargeScan(SCAN_STEPS.file + countDeclarations(found) * SCAN_STEPS.copy)
       for (const { line, message } of found.faults) this.#addProblem(file, line, message)
       for (const warning of found.warnings) this.#warnings.push({ ...warning, file })
       for (const block of found.libraries) this.#libraries.push({ ...block, file })
@@ -257,4 +269,10 @@ export class HclModuleFileMerger {
   #addProblem(file: string, line: number | undefined, reason: string): void {
     this.#problems.push({ file, line: line ?? 1, kind: 'invalid', reason })
   }
+}
+
+function countDeclarations(found: TerraformFileDeclarations): number {
+  const { requirements, providerBlocks, uses, calls, libraries, faults, warnings, locals, variables } = found
+  const lists = [requirements, providerBlocks, uses, calls, libraries, faults, warnings]
+  return lists.reduce((sum, { length }) => sum + length, locals.size + variables.size)
 }

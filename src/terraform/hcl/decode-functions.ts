@@ -2,7 +2,7 @@ import { createRequire } from 'node:module'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { spendHclEvaluationSteps, VALUES_PER_STEP } from './evaluation-budget.ts'
 import type { ParsedTextCache } from './parsed-text-cache.ts'
-import { getCurrentScanBudget, type ScanBudget } from './scan-budget.ts'
+import { chargeScan, getCurrentScanBudget, SCAN_STEPS, type ScanBudget } from './scan-budget.ts'
 import {
   asHclString,
   CatchableHclError,
@@ -50,7 +50,8 @@ export function createHclDecodeFunctions(cache?: ParsedTextCache) {
     jsondecode: (value?: HclValue) => decodeOnce(JSON_FORMAT, asHclString(value), cache),
     yamldecode(value?: HclValue) {
       const text = asHclString(value)
-      if (text.length > MAX_YAML_LENGTH) throw new HclNotConstantError(`yamldecode() gets a text with more than ${MAX_YAML_LENGTH} characters`)
+      if (text.length > MAX_YAML_LENGTH)
+        throw new HclNotConstantError(`yamldecode() gets a text with more than ${MAX_YAML_LENGTH} characters`)
       return decodeOnce(YAML_FORMAT, text, cache)
     },
   }
@@ -70,6 +71,7 @@ function decodeOnce(format: TextFormat, text: string, cache: ParsedTextCache | u
 function decodeAndStore(format: TextFormat, text: string, cache: ParsedTextCache | undefined): DecodedText {
   const parsingSteps = text.length / format.charactersPerStep
   spendHclEvaluationSteps(parsingSteps)
+  chargeScan(text.length * SCAN_STEPS.decoded)
   let copies = 0
   // A few lines of aliases can describe billions of values.
   const read = format.decode(text, (size) => {

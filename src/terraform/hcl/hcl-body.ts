@@ -1,3 +1,5 @@
+import { chargeScan, SCAN_STEPS } from './scan-budget.ts'
+
 /** The arguments and nested blocks of a file, in either of the two syntaxes of HCL. Lines count from 1. */
 export interface HclBody {
   readonly attributes: ReadonlyMap<string, HclAttribute>
@@ -74,5 +76,6 @@ export function isExpressionKind<Kind extends CompoundExpression['kind']>(
 }
 
 export function getBlocksOfType({ blocks }: HclBody, type: string): HclBlock[] {
+  chargeScan(blocks.length * SCAN_STEPS.block)
   return blocks.filter((block) => block.type === type)
 }

@@ -64,6 +64,7 @@ export interface EvaluatedModuleCall {
 export const CIRCULAR_MODULE_CALL_PROBLEM = {
   kind: 'unknown',
   reason: 'the call leads back to one of its callers, so it is not followed',
+  remedy: 'Remove the cycle. If arguments end it, add what the deeper calls need to the command by name.',
 } as const
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
@@ -122,6 +123,7 @@ export async function scanRootModule(
       const values = [...getBlocksOfType(body, 'variables'), ...getBlocksOfType(run.body, 'variables')]
       for (const { body: call, line } of getBlocksOfType(run.body, 'module')) {
         const attributes = new Map([...values.flatMap((each) => [...each.body.attributes]), ...call.attributes])
+        chargeScan(attributes.size * SCAN_STEPS.copy)
         await scanModuleCall(
           { name: run.labels[0] ?? '', attributes, file, line },
           { directory, scope, root: path },

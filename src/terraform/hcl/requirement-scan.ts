@@ -165,8 +165,7 @@ export function describeExceededBudget({
   const { root = '.', position } = budget
   const { file, line } = position ?? { file: root, line: 1 }
   const reason = `reading stopped here, because the root "${root}" takes more work to read than about 30,000 module calls`
-  const remedy =
-    'Split the root, or add what it needs to the command by name and skip it with --exclude.'
+  const remedy = 'Split the root, or add what it needs to the command by name and skip it with --exclude.'
   return { file, line, optional, ...(isExtra && { isExtra }), kind: 'unknown', reason, remedy }
 }
 

@@ -21,8 +21,18 @@ export const SCAN_STEPS = {
   call: 250,
   /** A provider that the root has not required yet, because it will be looked up at its origin. */
   lookup: 1_000,
-  /** A member of an object, which is evaluated on first use. */
+  /** A unit or a nested stack of Terragrunt. */
+  instance: 2_000,
+  /** A file that is merged with the others of its module. */
+  file: 30,
+  /** A member of an object, which is evaluated on first use, or a decoded list or object. */
   member: 4,
+  /** A name or a declaration that is copied. */
+  copy: 1,
+  /** A block that is looked at, and skipped. */
+  block: 1 / 16,
+  /** A character of JSON or YAML that is decoded. The result can be twenty times as large. */
+  decoded: 1 / 4,
   /** Of a text that is parsed, searched or built. */
   character: 1 / 8,
   /** A character that is unpacked from an archive. */

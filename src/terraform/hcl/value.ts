@@ -79,9 +79,12 @@ export function createHclObject(members: Readonly<Record<string, () => HclValue>
 
 /** Converts parsed JSON or YAML. */
 export function jsonToHclValue(data: unknown): HclValue {
-  if (Array.isArray(data)) return data.map(jsonToHclValue)
   if (typeof data !== 'object' || data === null) return (data ?? null) as HclValue
-  return new Map(Object.entries(data).map(([name, member]) => [name, () => convertMember(member)]))
+  chargeScan(SCAN_STEPS.member)
+  if (Array.isArray(data)) return data.map(jsonToHclValue)
+  const members = Object.entries(data)
+  chargeScan(members.length * SCAN_STEPS.copy)
+  return new Map(members.map(([name, member]) => [name, () => convertMember(member)]))
 }
 
 /** The values of members that are lists or objects. Thousands of units may read the same large member. */

@@ -38,6 +38,8 @@ type Node<C> =
   | { readonly kind: 'link'; readonly target: readonly string[] | undefined }
 
 const MAX_PATH_LENGTH = 4_096
+/** Directories and links count too. */
+const MAX_NODES_PER_FILE = 2
 const MAX_LINK_HOPS = 40
 /** Far deeper than any real module. Links can make deeper paths than an archive or a repository can contain. */
 const MAX_DEPTH = 256
@@ -58,9 +60,13 @@ export function resolveModuleTreeLinks<Content>(
 ): LinkFreeModuleTree<Content> {
   const root: Directory<Content> = new Map()
   let count = 0
+  let directories = 0
   for (const entry of entries) {
     if (++count > limits.files) throw tooManyFiles(limits)
-    insert(root, entry)
+    // One short entry can imply hundreds of directories, and each takes memory.
+    insert(root, entry, () => {
+      if (++directories > MAX_NODES_PER_FILE * limits.files) throw tooManyFiles(limits)
+    })
   }
   const resolver = new LinkResolver(root, limits)
   resolver.add(stripTopDirectory ? onlyDirectory(root) : root, [])
@@ -75,13 +81,17 @@ export function invalidModuleError(reason: string, cause?: unknown): MirrorError
   return new MirrorError('MODULE_INVALID', `the module's files are rejected: ${reason}`, { reason }, cause)
 }
 
-function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>): void {
+function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>, onNewDirectory: () => void): void {
   assertModulePath(entry.path)
   const names = entry.path.split('/').filter((name) => name !== '' && name !== '.')
   const name = names.pop()
   if (name === undefined || name === '.git' || names.includes('.git')) return
+  if (names.length > MAX_DEPTH) throw invalidModuleError('its directories are nested too deeply')
   let directory = root
-  for (const parent of names) directory = directoryAt(directory, parent, entry.path)
+  for (const parent of names) {
+    if (!directory.has(parent)) onNewDirectory()
+    directory = directoryAt(directory, parent, entry.path)
+  }
   const earlier = directory.get(name)
   if (earlier?.kind === 'directory') {
     if (entry.kind === 'file' && entry.size === 0) return
@@ -164,7 +174,7 @@ class LinkResolver<C> {
 
   #addNode(node: Node<C>, path: readonly string[]): void {
     // Links to directories of links can multiply entries without any file.
-    if (++this.#visited > 2 * this.#limits.files) throw tooManyFiles(this.#limits)
+    if (++this.#visited > MAX_NODES_PER_FILE * this.#limits.files) throw tooManyFiles(this.#limits)
     if (path.length > MAX_DEPTH)
       throw invalidModuleError('its directories are nested too deeply once links are followed')
     const real = node.kind === 'link' ? this.#follow(node.target) : node

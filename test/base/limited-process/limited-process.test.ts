@@ -9,7 +9,7 @@ import type { TestTask } from './task-program.ts'
 
 const PROGRAM = new URL('./task-program.ts', import.meta.url)
 const SOURCE = new URL('../../../src/base/limited-process/limited-process.ts', import.meta.url)
-const LIMITS = { cpuMs: 20_000, memoryMb: 200, replyMs: 60_000, idleMs: 60_000 }
+const LIMITS = { cpuMs: 20_000, memoryMb: 320, replyMs: 60_000, idleMs: 60_000 }
 const WAIT = { timeout: 20_000 }
 const DONE = { kind: 'done', value: [] }
 

@@ -29,7 +29,7 @@ const TASKS = {
   outrunWatchdog: () => tellWatchdogOnly((message) => message === null),
   /** The watchdog never learns that this task has ended. */
   delayWatchdog: () => tellWatchdogOnly(() => false),
-  keepMemory: () => kept.push(Buffer.alloc(60_000_000, 1)),
+  keepMemory: () => kept.push(Buffer.alloc(120_000_000, 1)),
   recurse,
   giveUp: () => Promise.reject(new MirrorError('OUT_OF_MEMORY', 'the heap is almost full', {})),
   sleep: () => sleep(600),

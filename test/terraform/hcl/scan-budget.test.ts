@@ -62,12 +62,51 @@ describe('the budget of a root', () => {
     expect(needs.calls).toHaveLength(40)
   })
 
-  it('counts files that are parsed for each call', async () => {
-    const files = {
-      'main.tfcomponent.hcl': numbered(40, (n) => `stack "s${n}" {\n  source = "./inner"\n}\n`),
-      'inner/main.tfcomponent.hcl': `# ${'a'.repeat(30_000)}\n`,
-    }
+  const stack = (type: string, source: string, count: number) =>
+    numbered(count, (n) => `${type} "s${n}" {\n  source = "${source}"\n  path = "s${n}"\n}\n`)
+  const readingConfig = (text: string) => ({
+    'terragrunt.hcl': `terraform {\n  source = [for n in range(40) : read_terragrunt_config("a.hcl").locals.a][0]\n}\n`,
+    'a.hcl': `locals {\n  a = "."\n}\n${text}`,
+  })
+  const inUnits = (files: HclFilesByPath) => ({
+    'terragrunt.stack.hcl': stack('unit', './u', 20),
+    'u/terragrunt.hcl': '',
+    ...files,
+  })
+  const names = (count: number) => numbered(count, (n) => `a${n} = 1\n`)
+
+  it.each<[string, HclFilesByPath]>([
+    [
+      'files that are parsed for each call',
+      { 'a.tfcomponent.hcl': stack('stack', './b', 40), 'b/a.tfcomponent.hcl': `# ${'a'.repeat(30_000)}\n` },
+    ],
+    ['decoded text', { 'main.tf': using('jsondecode(file("a.json"))'), 'a.json': `{"a":"${'a'.repeat(500_000)}"}` }],
+    ['decoded objects', { 'main.tf': using('jsondecode(file("a.json"))'), 'a.json': `[${'{},'.repeat(30_000)}{}]` }],
+    [
+      'the variables that each run of a test gets',
+      {
+        'a.tftest.hcl': `variables {\n${names(4_000)}}\n${numbered(40, (n) => `run "r${n}" {\nmodule {\nsource = "a/b/c"\n}\n}\n`)}`,
+      },
+    ],
+    ['the blocks of a file that is opened again and again', readingConfig('a {}\n'.repeat(40_000))],
+    ['the locals of such a file', readingConfig(`locals {\n${names(4_000)}}\n`)],
+    [
+      'the files that each unit merges',
+      inUnits(Object.fromEntries(Array.from({ length: 1_000 }, (_, n) => [`u/${n}.tf`, '']))),
+    ],
+    ['the declarations that each unit merges', inUnits({ 'u/main.tf': `locals {\n${names(30_000)}}\n` })],
+    ['nested stacks', { 'terragrunt.stack.hcl': stack('stack', './s', 60), 's/terragrunt.stack.hcl': '' }],
+  ])('counts %s', async (_, files) => {
     expect(formatScanProblems(await scanWithSmallBudget(createTestSourceTree(files)))).toEqual([STOPPED])
+  })
+
+  it('has room for many overrides of a call with many arguments', async () => {
+    const files = {
+      'main.tf': call('"acme/old/aws"', names(3_000)),
+      'override.tf': call('"acme/new/aws"').repeat(100),
+    }
+    const needs = await scanWithSmallBudget(createTestSourceTree(files))
+    expect([listRemoteModuleCalls(needs), needs.problems]).toEqual([['acme/new/aws'], []])
   })
 
   it('ends work that would block the process for long, although steps are left', async () => {
@@ -84,7 +123,10 @@ describe('the budget of a root', () => {
       'shared/main.tf': `# ${'a'.repeat(200_000)}\n${required(1)}`,
     })
     const costly = await scanWithSmallBudget(tree, 'costly')
-    expect([costly.calls.length, formatScanProblems(costly)]).toEqual([230, [expect.stringContaining('the root "costly"')]])
+    expect([costly.calls.length, formatScanProblems(costly)]).toEqual([
+      230,
+      [expect.stringContaining('the root "costly"')],
+    ])
     expect(await scanWithSmallBudget(tree, 'plain')).toMatchObject({ problems: [], providers: [{}] })
   })
 

@@ -123,6 +123,18 @@ describe('resolveModuleTreeLinks', () => {
     expect(getRejection([...hops, entry(`${deep}h38`), ...links]).message).toContain('through too many other links')
   })
 
+  it.each([
+    ['depth', `${'x/'.repeat(2_000)}f`, 'too deep'],
+    ['number', `${'x/'.repeat(50)}f`, 'more than 20'],
+  ])('rejects the %s of directories before it reads further entries', (_, path, message) => {
+    function* entries() {
+      yield entry(path)
+      throw new Error('read too far')
+    }
+    const resolve = () => resolveModuleTreeLinks(entries(), { limits: LIMITS, stripTopDirectory: false })
+    expect(catchMirrorError(resolve).message).toContain(message)
+  })
+
   it('accepts more links and deeper directories than any real module has', () => {
     const limits = { ...LIMITS, unpackedBytes: 1e9, files: 50_000 }
     const links = Array.from({ length: 5_000 }, (_, i) => entry(`sub/of/it/l${i} -> ../../../real/of/it/f`))

@@ -3,6 +3,7 @@ import { compileFileGlob, MAX_FILE_GLOB_LENGTH } from '../file-glob.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType } from '../hcl-body.ts'
 import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
+import { chargeScan, SCAN_STEPS } from '../scan-budget.ts'
 import {
   getSourceTreeParentPath,
   joinSourceTreePath,
@@ -76,6 +77,7 @@ export function overlayTerragruntUnitOnModule({
         const found = await copy.tree.files.list(copy.path)
         exists ||= found !== undefined
         for (const name of found ?? []) {
+          chargeScan(SCAN_STEPS.copy)
           if (
             getTerraformFileKind(name) !== 'variables' &&
             !isExcluded(inside(joinSourceTreePath(directory, name)), copy.from)

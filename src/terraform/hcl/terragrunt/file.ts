@@ -5,6 +5,7 @@ import { HclFileError } from '../hcl-file-error.ts'
 import type { HclJsonBlockSchema } from '../json-syntax.ts'
 import { createHclFileFunctions } from '../module-scope.ts'
 import { useRunnerVariable } from '../runner-variables.ts'
+import { chargeScan, SCAN_STEPS } from '../scan-budget.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceTree } from '../source-tree.ts'
 import {
   asHclBoolean,
@@ -276,5 +277,8 @@ function listLocals(body: HclBody): ReadonlyMap<string, HclExpressionWithLine> {
   const all = getBlocksOfType(body, 'locals').map((block) => block.body.attributes)
   const [only] = all
   // Every unit opens the shared files again, so their one block is not copied.
-  return only !== undefined && all.length === 1 ? only : new Map(all.flatMap((attributes) => [...attributes]))
+  if (only !== undefined && all.length === 1) return only
+  const locals = all.flatMap((attributes) => [...attributes])
+  chargeScan((all.length + locals.length) * SCAN_STEPS.copy)
+  return new Map(locals)
 }

@@ -13,7 +13,7 @@ import {
   type StackLockTarget,
 } from '../requirement-scan.ts'
 import { trackRunnerVariables } from '../runner-variables.ts'
-import { pauseScan } from '../scan-budget.ts'
+import { chargeScan, pauseScan, SCAN_STEPS } from '../scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
@@ -79,7 +79,8 @@ export async function scanTerragruntStack(
     })
     for (const instance of instances ?? []) {
       await pauseScan(scan)
-      scan.budget.extend()
+      if (block.type === 'unit') scan.budget.extend()
+      chargeScan(SCAN_STEPS.instance)
       await scanInstance(block, instance, stack, instance.isDisabled ? discardRequirements(scan) : scan)
     }
   }
