@@ -3,7 +3,7 @@ import { lstat, mkdtemp, open, readdir, readlink, rm, stat } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
-import type { FileOrLinkEntry } from '../../terraform/module-archive/tree-links.ts'
+import { assertModuleDepth, type FileOrLinkEntry } from '../../terraform/module-archive/tree-links.ts'
 import { unpackModuleArchive } from '../../terraform/module-archive/unpack.ts'
 import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { type FileToPublish, wrapFileReadError } from './release.ts'
@@ -73,6 +73,8 @@ async function openArchive(path: string, resources: AsyncDisposableStack): Promi
       declaredFormat: undefined,
       limits: PUBLISH_COMMAND_UNPACK_LIMITS,
     })
+    // Selecting the files takes memory for each directory.
+    for (const entry of entries) assertModuleDepth(posix.normalize(posix.dirname(entry.path)).split('/'))
     const spool = resources.use(await open(spoolPath))
     async function* read(start: number, end: number): AsyncGenerator<Uint8Array> {
       for (let position = start; position < end; position += 65_536) {

@@ -86,7 +86,7 @@ function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>, onNewDirectory
   const names = entry.path.split('/').filter((name) => name !== '' && name !== '.')
   const name = names.pop()
   if (name === undefined || name === '.git' || names.includes('.git')) return
-  if (names.length > MAX_DEPTH) throw invalidModuleError('its directories are nested too deeply')
+  assertModuleDepth(names)
   let directory = root
   for (const parent of names) {
     if (!directory.has(parent)) onNewDirectory()
@@ -128,6 +128,11 @@ export function assertModulePath(path: string): void {
   // A backslash separates names on Windows, so clients reject `..\` on every system.
   if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
     throw invalidModuleError(`${quote(path)} is not a path inside it`)
+}
+
+/** @throws MirrorError `MODULE_INVALID` if a file is below so many directories that no module may have it */
+export function assertModuleDepth(directories: readonly string[]): void {
+  if (directories.length > MAX_DEPTH) throw invalidModuleError('its directories are nested too deeply')
 }
 
 /** The names from the root to the target. Undefined if the target leaves the tree. */
