@@ -236,7 +236,7 @@ export async function followModuleCall(
       ...(isVersionLiteral && { isVersionLiteral }),
       follow: (to, inner) => scanWithinBudget(to, inner, () => follow(to, inner, {})),
     })
-  chargeScan(SCAN_STEPS.call + source.length * SCAN_STEPS.character)
+  chargeScan(SCAN_STEPS.call + source.length * SCAN_STEPS.character + chain.length * SCAN_STEPS.copy)
   if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
   const written = joinSourceTreePath(from.path, source.replaceAll('\\', '/'))
   const path = tree.files.realPath?.(written) ?? written

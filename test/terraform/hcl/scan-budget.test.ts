@@ -95,6 +95,15 @@ describe('the budget of a root', () => {
       inUnits(Object.fromEntries(Array.from({ length: 1_000 }, (_, n) => [`u/${n}.tf`, '']))),
     ],
     ['the declarations that each unit merges', inUnits({ 'u/main.tf': `locals {\n${names(30_000)}}\n` })],
+    [
+      'the depth of calls',
+      Object.fromEntries(
+        Array.from({ length: 210 }, (_, n) => [
+          n === 0 ? 'main.tf' : `${n}/main.tf`,
+          call(`"${n === 0 ? '.' : '..'}/${n + 1}"`),
+        ]),
+      ),
+    ],
     ['nested stacks', { 'terragrunt.stack.hcl': stack('stack', './s', 60), 's/terragrunt.stack.hcl': '' }],
   ])('counts %s', async (_, files) => {
     expect(formatScanProblems(await scanWithSmallBudget(createTestSourceTree(files)))).toEqual([STOPPED])
