@@ -1,11 +1,11 @@
-import { queryObjects } from 'node:v8'
-import { describe, expect, it, vi } from 'vitest'
+import { setImmediate } from 'node:timers/promises'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { runV8GarbageCollection } from '../../../src/base/runtime/collect-garbage.ts'
 import { ParsedTextCache } from '../../../src/terraform/hcl/parsed-text-cache.ts'
 import { createRequirementScan, type RequirementScan } from '../../../src/terraform/hcl/requirement-scan.ts'
 import { scanRootRequirements } from '../../../src/terraform/hcl/root-requirements.ts'
 import { SourceTree } from '../../../src/terraform/hcl/source-tree.ts'
 import { SparseHclObject } from '../../../src/terraform/hcl/sparse-object.ts'
-import { TerragruntFile } from '../../../src/terraform/hcl/terragrunt/file.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { createTestSourceTree, formatScanProblems, type HclFilesByPath, listRemoteModuleCalls } from './scan-fixture.ts'
 
@@ -129,30 +129,45 @@ describe('files that roots share', () => {
   })
 })
 
-describe('a unit that has been read', () => {
-  const countOpenFiles = () => queryObjects(TerragruntFile, { format: 'count' })
+/** Returns a function that counts the objects whose `method` was called, and that are still in memory. */
+function watchSurvivors<T extends object>(prototype: T, method: keyof T): () => Promise<number> {
+  const original = prototype[method] as (...args: unknown[]) => unknown
+  const seen: WeakRef<object>[] = []
+  // A spy would keep them in memory.
+  Reflect.set(prototype, method, function (this: object, ...args: unknown[]) {
+    seen.push(new WeakRef(this))
+    return original.apply(this, args)
+  })
+  onTestFinished(() => void Reflect.set(prototype, method, original))
+  return async () => {
+    expect(seen).not.toEqual([])
+    await setImmediate()
+    await runV8GarbageCollection()
+    return new Set(seen.flatMap((each) => each.deref() ?? [])).size
+  }
+}
 
-  it('does not stay in memory with its tree', async () => {
+describe('a unit that has been read', () => {
+  it('does not keep its copy of the module in memory', async () => {
     const tree = createTestSourceTree({ ...units(LOCAL_UNIT), 'module/main.tf': 'provider "aws" {}' })
-    const before = countOpenFiles()
+    const countTrees = watchSurvivors(SourceTree.prototype, 'memoize')
     await scan(tree, 'a')
-    expect(countOpenFiles() - before).toBe(0)
+    expect(await countTrees()).toBe(1)
     expect(tree.describe('a')).toBe('a')
   })
 
-  it('keeps none of the files that it read, before or after its remote module needs their values', async () => {
+  it('keeps none of its locals, before or after its remote module needs their values', async () => {
     const tree = createTestSourceTree({
       ...units(REMOTE_UNIT),
       'root.hcl': `${locals(`all = ${READ_SHARED}`, 'v = local.all.locals.v')}inputs = local.all.locals\n`,
       'shared.hcl': locals('v = 1', 'provider = "2"'),
     })
-    const before = countOpenFiles()
+    const countLocals = watchSurvivors(SparseHclObject.prototype, 'get')
     const reading = await scan(tree, 'a')
-    // Its own file and the included one.
-    expect(countOpenFiles() - before).toBe(2)
+    expect(await countLocals()).toBe(0)
     const module = createTestSourceTree({ 'main.tf': call('var.provider') })
     await reading.requirements.calls[0]?.follow({ tree: module, path: '' }, reading)
-    expect(countOpenFiles() - before).toBe(2)
+    expect(await countLocals()).toBe(0)
     expect(listRemoteModuleCalls(reading.requirements)).toContain('a/b/c 2')
   })
 })
