@@ -232,7 +232,9 @@ function parseSubdirectory(text: string, scheme: string): string {
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
     throw rejectedModuleSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
-  return parts.join('/')
+  const path = parts.join('/')
+  if (path.length > MAX_LENGTH) throw rejectedModuleSourceError(scheme, 'its subdirectory is too long')
+  return path
 }
 
 /**

@@ -249,3 +249,9 @@ describeWithTestVectors('real module sources', () => {
     })
   })
 })
+
+it('rejects a registry source whose subdirectory is longer than any path in a module', () => {
+  const parse = (length: number) => parseModuleSource(`acme/net/aws//${'a'.repeat(length)}`)
+  expect(parse(4_096)).toMatchObject({ kind: 'registry' })
+  expect(catchMirrorError(() => parse(4_097)).message).toContain('subdirectory is too long')
+})
