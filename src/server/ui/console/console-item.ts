@@ -67,6 +67,11 @@ export async function readConsoleItemFromForm(
   }
 }
 
+/** True if an entry of the history is about the item, or about one of its versions or platforms. */
+export function isAboutItem({ name }: ConsoleItem, { item }: { item: string }): boolean {
+  return `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
+}
+
 function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
   if (hasGitSourcePrefix(text)) {
     const address = formatRepositoryAddress(parseRepositoryFromGitSource(text.replace(/\s.*/s, '')))

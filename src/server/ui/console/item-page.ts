@@ -1,10 +1,7 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
-import type { DeepReadonly } from '../../../admin-api/common.ts'
-import type { ExplainResult } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
-import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { queryUsageHistory } from '../../operations/activity/fetch-query.ts'
 import {
   type CatalogItem,
@@ -22,7 +19,7 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
-import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
+import { type ConsoleItem, isAboutItem, readConsoleItemFromForm } from './console-item.ts'
 import {
   buildConsoleUrl,
   type ConsolePageContext,
@@ -32,9 +29,11 @@ import {
   renderOrErrorNotice,
   stripDefaultOrigin,
 } from './console-page.ts'
-import { getWorstExplainFindingSeverity, isVerificationFailure, renderExplanationSteps } from './explanation-steps.ts'
+import { getWorstExplainFindingSeverity, renderExplanationSteps } from './explanation-steps.ts'
+import { renderItemActionList } from './item-action-list.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { renderPolicyEditSection } from './policy-edit-section.ts'
+import { addRecordedVerificationFailure } from './recorded-failure.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
 import { CALLERS_NOT_RECORDED_NOTICE, renderUsageCaveats, renderUsageHistoryTable } from './usage-page.ts'
 
@@ -61,38 +60,17 @@ ${renderSection('Why', `In the order that the mirror checks them${where}`, rende
 ${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${prettyBytes(cached.size)}`, archives(context, subject))}
 ${failure ?? callers(context, subject, history)}
 ${await renderOrErrorNotice(context, () => renderPolicyEditSection(context, subject))}
-${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview first.', actions(context, subject))}`
+${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview first.', renderItemActionList(context, subject))}`
   return { title: stripDefaultOrigin(context, name), tab: 'Items', main }
-}
-
-/** An explanation forgets a failed verification soon, and the item would then look as if nobody had requested it. */
-function addRecordedVerificationFailure(
-  explanation: DeepReadonly<ExplainResult>,
-  subject: ConsoleItem,
-  { rejections, fetches }: ActivityHistory,
-): DeepReadonly<ExplainResult> {
-  const { findings } = explanation
-  if (subject.cached.items.length > 0 || getWorstExplainFindingSeverity(findings) === 'bad') return explanation
-  const failures = rejections.filter((each) => isAbout(subject, each) && isVerificationFailure(each))
-  const [last] = sortActivityByLatestRequest(failures)
-  if (last === undefined || fetches.some((each) => isAbout(subject, each) && each.lastAt > last.lastAt))
-    return explanation
-  const finding = { about: 'release', verdict: 'refused', text: last.message, code: last.code } as const
-  const summary = `${last.item} failed verification when it was last requested (${last.code}).`
-  return { ...explanation, summary, findings: [...findings, finding] }
-}
-
-function isAbout({ name }: ConsoleItem, { item }: { item: string }): boolean {
-  return `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
 }
 
 function callers(context: ConsolePageContext, subject: ConsoleItem, history: ActivityHistory): HtmlMarkup {
   const { activity } = context.operations
   const { address, version } = subject
-  const rejections = history.rejections.filter((each) => isAbout(subject, each))
+  const rejections = history.rejections.filter((each) => isAboutItem(subject, each))
   // A module's version need not be a valid constraint.
   const all = queryUsageHistory(history, { address, limit: Number.POSITIVE_INFINITY })
-  const fetches = all.items.filter((each) => isAbout(subject, each))
+  const fetches = all.items.filter((each) => isAboutItem(subject, each))
   const more =
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
@@ -101,19 +79,6 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
   const caveats = activity.recordsCallers && renderUsageCaveats(context, all.coverage)
   return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
 ${renderSection('Last fetched by', '', html`${fetchList}${more}${caveats}`)}`
-}
-
-function actions({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {
-  const pinned = cached.items.filter((item) => catalog.isPinned(item)).length
-  const offer = (label: string, text: string) =>
-    html`<li><a class="button" href="${buildConsoleUrl(label.toLowerCase(), { q: name })}">${label}…</a> <span>${text}</span></li>`
-  return html`<ul class="acts">
-${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
-${offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
-${pinned < cached.items.length && offer('Pin', 'Protects it from eviction and purge.')}
-${pinned > 0 && offer('Unpin', 'Allows it to be evicted and purged again.')}
-${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}
-</ul>`
 }
 
 /** The platforms of a version, or the versions of an address. */
