@@ -11,6 +11,7 @@ import {
   formatRepositoryAddress,
   hasGitSourcePrefix,
   parseRepositoryFromGitSource,
+  parseRepositoryModuleCall,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
@@ -27,21 +28,25 @@ export interface ConsoleItem {
   readonly kind: CatalogKind
   readonly address: string
   readonly version: Version | undefined
-  /** The full address with the version. */
+  /** A tag, branch or commit of a repository. A repository is cached, pinned and purged with all its refs. */
+  readonly ref: string | undefined
+  /** The full address with the version, as in the cache and the history. It has no ref. */
   readonly name: string
+  /** `name` with the ref: the value of `q` that leads to the same page. */
+  readonly nameWithRef: string
   /** Has no items if nothing is cached. */
   readonly cached: CatalogEntry
 }
 
-export type ConsoleItemId = Pick<ConsoleItem, 'kind' | 'address' | 'version'>
+export type ConsoleItemId = Pick<ConsoleItem, 'kind' | 'address' | 'version' | 'ref'>
 
-/** Returns undefined unless the text is an address with an optional version. */
+/** Returns undefined unless the text is an address with an optional version or ref. */
 export function parseConsoleItemId({ defaultOrigin }: ConsolePageContext, text: string): ConsoleItemId | undefined {
   return parseOrUndefined(() => parse(text, defaultOrigin as Hostname))
 }
 
 /**
- * Reads the field `q`: an address with an optional version.
+ * Reads the field `q`: an address with an optional version or ref.
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `OVERLOADED`
  */
 export async function readConsoleItemFromForm(
@@ -49,7 +54,7 @@ export async function readConsoleItemFromForm(
   form: URLSearchParams,
 ): Promise<ConsoleItem> {
   await assertUnambiguous(form.get('q') ?? '', operations.repositories.listHosts)
-  const { kind, address, version } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
+  const { kind, address, version, ref } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
   const found = await catalog.find(OPERATOR_CATALOG_PERMISSIONS, kind, address)
   if (found === 'counting')
     throw new MirrorError('OVERLOADED', 'the mirror is still reading its cache; try again in a moment', {
@@ -62,7 +67,9 @@ export async function readConsoleItemFromForm(
     kind,
     address,
     version,
+    ref,
     name: [address, version].join(' ').trim(),
+    nameWithRef: [address, version ?? ref].join(' ').trim(),
     cached: catalog.buildEntry(address, items),
   }
 }
@@ -74,8 +81,9 @@ export function isAboutItem({ name }: ConsoleItem, { item }: { item: string }): 
 
 function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
   if (hasGitSourcePrefix(text)) {
-    const address = formatRepositoryAddress(parseRepositoryFromGitSource(text.replace(/\s.*/s, '')))
-    return { kind: 'repository', address, version: undefined }
+    const [source = '', ref = parseRepositoryModuleCall(source)?.ref] = text.split(/\s+/)
+    const address = formatRepositoryAddress(parseRepositoryFromGitSource(source))
+    return { kind: 'repository', address, version: undefined, ref }
   }
   // A URL stays whole, so that the error hides its password.
   const [name = '', version] = text.includes('://') ? [text] : text.split(/[@\s]+/)
@@ -85,5 +93,6 @@ function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
     kind: findMirroredProgramByAddress(address) ? 'program' : item.kind,
     address,
     version: version ? parseItemVersionOrThrow(item.kind, version) : undefined,
+    ref: undefined,
   }
 }
