@@ -2,13 +2,13 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join, relative, resolve, sep } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
+import { scanWithinBudget } from '../../terraform/hcl/budgeted-scan.ts'
 import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
 import {
   createRequirementScan,
   type FileAndLine,
   type InitRequirements,
   type RemoteModuleCall,
-  scanWithinBudget,
 } from '../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'

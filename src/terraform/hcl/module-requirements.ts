@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
+import { scanWithinBudget } from './budgeted-scan.ts'
 import { scanComputedProviders } from './computed-providers.ts'
 import type { ModuleConfiguration } from './configuration.ts'
 import { type ModuleCallBlock, readFileDeclarations } from './configuration-file.ts'
@@ -22,7 +23,6 @@ import {
   type RequirementLocation,
   type RequirementScan,
   type RequirementScanProblem,
-  scanWithinBudget,
 } from './requirement-scan.ts'
 import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'

@@ -6,7 +6,7 @@ import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
-import { chargeScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
+import { chargeScan, SCAN_STEPS, ScanBudget } from './scan-budget.ts'
 import { HclFileMissingOrTooLargeError, type SourceDirectory } from './source-tree.ts'
 import { asHclString, CatchableHclError, HclNotConstantError, tryEvaluateHcl } from './value.ts'
 
@@ -134,40 +134,6 @@ export function forkRequirementScan(scan: RequirementScan): RequirementScan {
 
 const CHECK_EXPRESSION =
   'Check the expression. If init accepts it, add what it needs to the command by name, and skip its root with --exclude.'
-
-/**
- * Runs a scan that begins at `start`, or continues there with a fetched module. If the root exceeds its budget, the
- * scan ends with a problem.
- */
-export async function scanWithinBudget(
-  start: SourceDirectory,
-  scan: RequirementScan,
-  work: () => Promise<unknown>,
-): Promise<void> {
-  const { budget, requirements } = scan
-  // Only the outermost caller reports it, because an inner one may discard its problems.
-  if (budget.isCurrent) return void (await work())
-  budget.root ??= start.tree.describe(start.path) || '.'
-  budget.notePause()
-  try {
-    await budget.run(work)
-  } catch (error) {
-    if (!(error instanceof ScanBudgetExceededError)) throw error
-    requirements.problems.push(describeExceededBudget(scan))
-  }
-}
-
-export function describeExceededBudget({
-  budget,
-  optional,
-  isExtra,
-}: RequirementScan): RequirementScanProblem & RequirementLocation {
-  const { root = '.', position } = budget
-  const { file, line } = position ?? { file: root, line: 1 }
-  const reason = `reading stopped here, because the root "${root}" takes more work to read than about 30,000 module calls`
-  const remedy = 'Split the root, or add what it needs to the command by name and skip it with --exclude.'
-  return { file, line, optional, ...(isExtra && { isExtra }), kind: 'unknown', reason, remedy }
-}
 
 /**
  * The location for a line of the file at `path`. Whatever a scan adds has a location, so it is charged here.

@@ -44,6 +44,8 @@ const current = new AsyncLocalStorage<ScanBudget>()
 /** Of all scans, because they share the heap. */
 let stepsSinceHeapCheck = 0
 
+type ScanLimit = 'total' | 'betweenPauses'
+
 export class ScanBudgetExceededError extends Error {}
 
 /** The work that one root may cause, with all modules that it calls. */
@@ -57,14 +59,19 @@ export class ScanBudget {
   #spent = 0
   #spentSincePause = 0
   #parts = 0
-  #isExceeded = false
+  #exceededLimit: ScanLimit | undefined
 
   constructor(maxSteps = MAX_STEPS) {
     this.#maxSteps = maxSteps
   }
 
   get isExceeded(): boolean {
-    return this.#isExceeded
+    return this.#exceededLimit !== undefined
+  }
+
+  /** The limit that was exceeded first. */
+  get exceededLimit(): ScanLimit | undefined {
+    return this.#exceededLimit
   }
 
   get isCurrent(): boolean {
@@ -82,7 +89,7 @@ export class ScanBudget {
     try {
       return await own.run(work)
     } finally {
-      this.#isExceeded ||= own.#isExceeded
+      this.#exceededLimit ??= own.#exceededLimit
       this.chargeInBackground(own.#spent)
     }
   }
@@ -90,15 +97,15 @@ export class ScanBudget {
   /** Use `chargeScan`, which also protects the heap. */
   charge(steps: number): void {
     this.#spentSincePause += steps
-    this.#isExceeded ||= this.#spentSincePause > MAX_STEPS_BETWEEN_PAUSES
+    if (this.#spentSincePause > MAX_STEPS_BETWEEN_PAUSES) this.#exceededLimit ??= 'betweenPauses'
     this.chargeInBackground(steps)
-    if (this.#isExceeded) throw new ScanBudgetExceededError()
+    if (this.isExceeded) throw new ScanBudgetExceededError()
   }
 
   /** Counts work that does not block the process. The next `charge` fails if it was too much. */
   chargeInBackground(steps: number): void {
     this.#spent += steps
-    this.#isExceeded ||= this.#spent > this.#maxSteps + this.#parts * STEPS_PER_PART
+    if (this.#spent > this.#maxSteps + this.#parts * STEPS_PER_PART) this.#exceededLimit ??= 'total'
   }
 
   chargeLookup(name: string): void {

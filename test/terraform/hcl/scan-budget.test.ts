@@ -122,7 +122,13 @@ describe('the budget of a root', () => {
     const include = (n: number) => `include "i${n}" {\n  path = local.costly\n}\n`
     const costly = `${'[for a in range(1000) : '.repeat(2)}a]]`
     const files = { 'terragrunt.hcl': `locals {\n  costly = ${costly}\n}\n${numbered(20, include)}` }
-    expect(formatScanProblems(await scanRequirements(files)).at(-1)).toEqual(STOPPED)
+    expect(formatScanProblems(await scanRequirements(files)).at(-1)).toMatch(/reading stopped here.*too much at once/)
+  })
+
+  it('has room for a source that comes from 3 MB of JSON', async () => {
+    const files = { 'main.tf': using('jsondecode(file("a.json"))'), 'a.json': `{"a":"${'a'.repeat(3_000_000)}"}` }
+    const needs = await scanRequirements(files)
+    expect([listRemoteModuleCalls(needs), needs.problems]).toEqual([['acme/net/aws'], []])
   })
 
   it('does not affect another root that shares a module', async () => {
