@@ -80,6 +80,8 @@ export const RefreshResult = z.object({
   frozenTags: z.array(refChangeSchema).optional(),
   /** For a repository: true if it has no branch or tag with the name in `version`. */
   isUnknownRef: z.boolean().optional(),
+  /** With `changed` at a sidecar: the host of the parent, which offers the other files. */
+  parent: z.string().optional(),
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 

@@ -181,6 +181,10 @@ export interface ErrorFieldsByCode {
     changes: readonly { readonly filename: string; readonly held: string; readonly offered: string | null }[]
     /** For a module whose source is unchanged, but was cached as committed instead of checked out. */
     lacksCheckout?: boolean
+    /** For a repository: the release tag, with the commits that are cached and offered. */
+    frozenTags?: readonly { readonly ref: string; readonly from: string | null; readonly to: string | null }[]
+    /** The host of the parent, if the other files come from it. */
+    parent?: string
   }
   /** Only for the role `warm`, and for a repository at the built-in mirror. To others, the item does not exist. */
   ITEM_BANNED: { item: string }

@@ -97,6 +97,10 @@ function formatResult(result: RefreshResult): string[] {
     lines.push(
       'Nothing was replaced. To serve the files that clients get without the mirror, run this again with --accept. Plans that read those files can then change once.',
     )
+  } else if (result.parent !== undefined) {
+    lines.push(
+      `Nothing was replaced. The parent ${result.parent} now serves other files, as it does after its operator accepts a change. To follow the parent, run this again with --accept.`,
+    )
   } else if (outcome === 'changed') {
     lines.push(
       'Nothing was replaced. Ask the publisher why it changed. If the change is intended, run this again with --accept.',
@@ -104,10 +108,12 @@ function formatResult(result: RefreshResult): string[] {
   }
   if (outcome === 'replaced')
     lines.push('If a seed has the old copy, start a new chain: export without --after, and delete its older files.')
-  if (frozenTags.length > 0)
+  if (frozenTags.some(({ to }) => to !== null))
     lines.push(
       `Release tags do not follow their origin. To accept a change: terramirror refresh ${address} TAG --accept`,
     )
+  if (frozenTags.some(({ to }) => to === null))
+    lines.push(`A deleted release tag is still served. To drop it: terramirror purge ${address} --forget`)
   return lines
 }
 

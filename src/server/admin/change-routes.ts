@@ -1,8 +1,7 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshConflict, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
-import type { DeepReadonly } from '../../admin-api/common.ts'
-import { type ErrorFieldsByCode, hasErrorCode } from '../../base/errors.ts'
+import { hasErrorCode } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
   formatItemName,
@@ -16,6 +15,7 @@ import { parseProviderAddress } from '../../terraform/protocol/provider-address.
 import { parseVersionOrThrow } from '../../terraform/protocol/versions/version.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
+import { toChangedRefreshResult } from '../operations/refresh/changed-result.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { splitVersionFromAddress } from './named-item.ts'
 import type { AdminOperations } from './operations.ts'
@@ -112,7 +112,8 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
     const { accept, ...rest } = splitVersionFromAddress(context.req.valid('json'))
     const audit = context.var.change
     await audit.begin(redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH), {
-      accept,
+      // Without a version, nothing can be accepted.
+      accept: accept && rest.version !== undefined,
     })
     try {
       return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, audit })), 200)
@@ -120,20 +121,11 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
       if (!hasErrorCode(error, 'ACCEPT_REQUIRED')) throw error
       const logContext = getRequestLogContext(context.env.incoming)
       logContext.error = error
-      const conflict = { ...toErrorResponseBody(error, logContext.id), ...changedResult(error.fields) }
+      const conflict = { ...toErrorResponseBody(error, logContext.id), ...toChangedRefreshResult(error) }
       return context.json(asMutable<RefreshConflict>(conflict), 409)
     }
   })
   return routes
-}
-
-function changedResult({
-  address,
-  version,
-  changes,
-  lacksCheckout,
-}: ErrorFieldsByCode['ACCEPT_REQUIRED']): DeepReadonly<RefreshResult> {
-  return { address, version, outcome: 'changed', added: [], changes, ...(lacksCheckout && { lacksCheckout }) }
 }
 
 /**

@@ -33,3 +33,41 @@ export const COPY_BUTTON_SCRIPT = `(() => {
     })
   }
 })()`
+
+/**
+ * While a page shows a running job, refetches the page every second and updates the `data-live` elements. A notice says
+ * when the page is out of date. Screen readers announce only that notice and the end of the job.
+ */
+export const LIVE_JOB_SCRIPT = `(async () => {
+  const notice = Object.assign(document.createElement('div'), { className: 'notice', role: 'alert' })
+  const warn = (text, label) => {
+    if (notice.isConnected && notice.textContent.startsWith(text)) return
+    const link = Object.assign(document.createElement('a'), { href: location.href.split('#')[0], textContent: label })
+    notice.replaceChildren(text, ' ', link)
+    document.getElementById('main').prepend(notice)
+  }
+  while (document.querySelector('[data-running]')) {
+    await new Promise((resolve) => setTimeout(resolve, 1000))
+    if (document.hidden) continue
+    const response = await fetch(location.href, { signal: AbortSignal.timeout(30000) }).catch(() => undefined)
+    if (response?.status === 401)
+      return warn('This page is out of date, because your session has expired or the mirror has restarted.', 'Sign in again')
+    const text = response?.ok && (await response.text().catch(() => false))
+    if (!text) {
+      warn('This page is out of date, because its last update failed. It keeps trying.', 'Reload')
+      continue
+    }
+    notice.remove()
+    const fresh = new DOMParser().parseFromString(text, 'text/html')
+    const isOver = !fresh.querySelector('[data-running]')
+    for (const element of document.querySelectorAll('[data-live]')) {
+      const next = fresh.querySelector('[data-live="' + element.dataset.live + '"]')
+      const keepsFocus = !isOver && element.contains(document.activeElement)
+      if (next && !keepsFocus && !element.isEqualNode(next)) element.replaceWith(next)
+    }
+    if (isOver) {
+      document.getElementById('copied').textContent = 'The job has ended.'
+      return
+    }
+  }
+})()`

@@ -45,16 +45,19 @@ export function withParentsMark(state: CachedModuleSnapshot, { revision }: Fetch
 }
 
 /**
- * For a version that is no longer cached, which `refresh --accept` cannot replace.
+ * For a version that is no longer cached. `isCaseVariant`: it was cached in another letter case, whose record a refresh
+ * does not replace.
  * @throws MirrorError `RELEASE_CHANGED`
  */
 export function assertRemovedModuleUnchanged(
   id: ModuleVersionId,
   cached: CachedModuleSnapshot,
   offered: FetchedModuleDigests,
+  { isCaseVariant = false } = {},
 ): void {
   // Short, because clients print only the start of a message.
-  assertModuleUnchanged(id, cached, offered, '. To accept that, purge this version with --forget')
+  const remedy = isCaseVariant ? 'purge this version with --forget' : 'refresh it with --accept'
+  assertModuleUnchanged(id, cached, offered, `. To accept that, ${remedy}`)
 }
 
 /** @throws MirrorError `RELEASE_CHANGED`, whose message ends with `remedy` */

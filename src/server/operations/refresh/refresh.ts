@@ -1,5 +1,5 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
-import { invalidRequestError, type MirrorError } from '../../../base/errors.ts'
+import { hasErrorCode, invalidRequestError, MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
@@ -37,8 +37,9 @@ export class CachedItemRefresher {
    * downloaded again. Files that changed since their first install are replaced only with `accept`, and only if the new
    * files are authentic.
    * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file (nothing is replaced),
-   *   `REQUEST_INVALID` if the mirror is sealed, `ITEM_NOT_FOUND` for an uncached module version, `INVALID_ADDRESS`,
-   *   `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`, verification codes, `UPSTREAM_*`, `STORAGE_*`
+   *   `REQUEST_INVALID` if the mirror is sealed, `ITEM_NOT_FOUND` for a module version that was never cached,
+   *   `INVALID_ADDRESS`, `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`, verification codes, `UPSTREAM_*`,
+   *   `STORAGE_*`
    */
   async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
     const { kinds, sources, view, defaultHost, deadlineMs } = this.#parts
@@ -52,7 +53,11 @@ export class CachedItemRefresher {
     operations.clearRejections?.(version)
     if (version !== undefined) {
       await fetchList()
-      return { address, version, ...(await operations.refresh(version, { accept })) }
+      const parent = sources.parentOf?.(item.address.hostname)?.host
+      const refreshed = await operations.refresh(version, { accept }).catch((error: unknown) => {
+        throw nameParent(error, parent)
+      })
+      return { address, version, ...refreshed }
     }
     const known = new Set(getVersionsFromCachedList(await operations.peekList()) ?? (await operations.cachedVersions()))
     const added = sortVersions(
@@ -60,6 +65,12 @@ export class CachedItemRefresher {
     )
     return { address, version: null, outcome: added.length > 0 ? 'grown' : 'unchanged', added, changes: [] }
   }
+}
+
+/** A parent keeps its first copy too, so the operator of the parent knows why its files changed. */
+function nameParent(error: unknown, parent: string | undefined): unknown {
+  if (parent === undefined || !hasErrorCode(error, 'ACCEPT_REQUIRED')) return error
+  return new MirrorError('ACCEPT_REQUIRED', error.message, { ...error.fields, parent })
 }
 
 function sealedMirrorError(): MirrorError<'REQUEST_INVALID'> {

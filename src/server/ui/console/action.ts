@@ -3,6 +3,7 @@ import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
 import { type ConsolePageContext, type RenderedConsolePage, renderPostForm } from './console-page.ts'
+import { createFormIdField } from './sent-forms.ts'
 
 /** Something that an operator with write access does. */
 export interface ConsoleAction {
@@ -23,7 +24,7 @@ export interface ConfirmationPageOptions {
   readonly effects: readonly HtmlContent[]
   /** Further controls. */
   readonly options?: HtmlContent
-  /** Where the form is sent, with these hidden fields. */
+  /** Where the form is sent, with these hidden fields. A GET of this URL should show the preview again. */
   readonly action: string
   readonly fields: Iterable<readonly [string, string]>
   /** False if there is nothing to do. */
@@ -38,11 +39,22 @@ export function renderConfirmationPage(
   context: ConsolePageContext,
   { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
 ): RenderedConsolePage {
-  const content = html`${[...fields].map(([name, value]) => html`<input type="hidden" name="${name}" value="${value}">`)}
-<h1>${title}</h1>${bullets(effects)}${options}
+  const content = html`<h1>${title}</h1>${bullets(effects)}${options}
 <p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} <a href="${back}">Cancel</a></p>
 ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
-  return { title, main: html`<div class="confirm">${renderPostForm(context, action, content)}</div>` }
+  return { title, main: html`<div class="confirm">${renderActionForm(context, { action, fields }, content)}</div>` }
+}
+
+/** A form that is carried out only once, even if the browser sends it again. */
+export function renderActionForm(
+  context: ConsolePageContext,
+  { action, fields }: Pick<ConfirmationPageOptions, 'action' | 'fields'>,
+  content: HtmlContent,
+): HtmlMarkup {
+  const inputs = [...fields, createFormIdField()].map(
+    ([name, value]) => html`<input type="hidden" name="${name}" value="${value}">`,
+  )
+  return renderPostForm(context, action, html`${inputs}${content}`)
 }
 
 /** The page that says what an action did. */

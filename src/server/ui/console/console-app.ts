@@ -1,4 +1,3 @@
-import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { html } from 'hono/html'
 import { MirrorError } from '../../../base/errors.ts'
@@ -9,7 +8,6 @@ import { describeOperatorRoleSource, setRequestOperator } from '../../admin/oper
 import { limitRequestBodies } from '../../admin/request-limits.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getRequestLogContext, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
-import { equalsInConstantTime } from '../../http/requests/sessions.ts'
 import { parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/single-sign-on.ts'
 import { type HtmlPageResponse, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
@@ -18,6 +16,7 @@ import { renderOidcIdentitiesPage, renderPoliciesPage, renderTokensPage } from '
 import type { ConsoleAction } from './action.ts'
 import { renderAuditPage } from './audit-page.ts'
 import { renderCallerPage } from './caller-page.ts'
+import { assertSameOrigin, findPageOfForm, readConsoleForm, toConsolePath } from './console-forms.ts'
 import {
   type ConsolePageContext,
   hasWriteRole,
@@ -33,6 +32,7 @@ import { cancelJobConsoleAction, renderJobListPage, renderJobPage } from './job-
 import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
+import { isFormSent, markFormSent, renderSentFormPage } from './sent-forms.ts'
 import { buildUsageCsv, renderUsagePage } from './usage-page.ts'
 import { dismissWantedEntryConsoleAction, renderWantedListPage } from './wanted-page.ts'
 import { warmCacheConsoleAction } from './warm-form.ts'
@@ -93,9 +93,9 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     const session = signIn.find(context)
     if (session === undefined) {
       getRequestLogContext(incoming).route = 'refused'
-      // Do not return to a POST target after sign-in, because the form's fields would be lost.
-      const returnTo = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
-      return send(context, { ...renderConsoleSignIn({ next: returnTo, hasSso: hasSso() }), status: 401 })
+      const hasLostForm = context.req.method === 'POST' && url.pathname !== '/console/sign-out'
+      const returnTo = context.req.method === 'POST' ? findPageOfForm(incoming) : toConsolePath(url)
+      return send(context, { ...renderConsoleSignIn({ next: returnTo, hasSso: hasSso(), hasLostForm }), status: 401 })
     }
     setRequestOperator(incoming, session.operator)
     getRequestLogContext(incoming).fields.operator = session.operator.name
@@ -161,8 +161,17 @@ function addAction(
   }
   const audited = createAuditMiddleware(parts.audit, () => ({ action: auditName, target: '' }))
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
-    const result = await run(requireWriteRole(context), await readForm(context), context.var.change)
-    return typeof result === 'string' ? sendNoStoreRedirect(context, result) : show(context, result)
+    const { change } = context.var
+    const pageContext = requireWriteRole(context)
+    const form = await readForm(context)
+    if (isFormSent(context, form)) {
+      change.discard()
+      return show(context, renderSentFormPage(form))
+    }
+    const result = await run(pageContext, form, change)
+    if (typeof result === 'string') return sendNoStoreRedirect(context, result)
+    markFormSent(context, form)
+    return show(context, result)
   })
 }
 
@@ -178,23 +187,8 @@ async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSign
   return signIn.withToken(context, form.get('token')?.trim() ?? '', next)
 }
 
-/**
- * The fields of a form that this console has rendered for this session.
- * @throws MirrorError `REQUEST_INVALID`
- */
-async function readForm(context: Context<ConsoleEnv>): Promise<URLSearchParams> {
-  assertSameOrigin(context.env.incoming)
-  const form = new URLSearchParams(await context.req.text())
-  if (equalsInConstantTime(form.get('csrf') ?? '', getPageContext(context).csrfToken)) return form
-  throw createInvalidRequestError(['the form belongs to another session; reload the page and try again'])
-}
-
-function assertSameOrigin({ headers }: IncomingMessage): void {
-  // A reverse proxy may replace `Host`, but no page can set `Sec-Fetch-Site`.
-  const site = headers['sec-fetch-site']
-  const origin = URL.parse(headers.origin ?? '')
-  if (origin !== null && (site === undefined ? origin.host === headers.host : site === 'same-origin')) return
-  throw createInvalidRequestError(['Origin: the form was not sent from this console'])
+function readForm(context: Context<ConsoleEnv>): Promise<URLSearchParams> {
+  return readConsoleForm(context, getPageContext(context))
 }
 
 function getPageContext(context: Context<ConsoleEnv>): ConsolePageContext {

@@ -9,6 +9,7 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { CONTENT_PAGE_CSS } from '../content-style.ts'
 import { type HtmlContent, renderBreakableName, renderErrorNotice } from '../elements.ts'
 import { renderBrandLink, renderMainNavigation, renderPageLayout } from '../layout.ts'
+import { LIVE_JOB_SCRIPT } from '../script.ts'
 
 /** An operator who is signed in to the console. */
 export interface ConsoleSession {
@@ -38,6 +39,8 @@ export interface RenderedConsolePage {
   /** The link of the navigation to mark. */
   readonly tab?: keyof typeof TABS
   readonly main: HtmlMarkup
+  /** Default: 200. */
+  readonly status?: HtmlPageResponse['status']
 }
 
 const TABS = {
@@ -60,12 +63,12 @@ const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 
 export function renderConsolePage(
   context: ConsolePageContext,
-  { title, tab, main }: RenderedConsolePage,
+  { title, tab, main, status }: RenderedConsolePage,
 ): HtmlPageResponse {
   const { operator, operations, version, mirrorUrl } = context
   const replica = operations.replica && html` This is the replica <strong>${operations.replica}</strong>.`
   const links = { ...TABS, Catalog: `${mirrorUrl}browse/providers`, Manual: `${mirrorUrl}docs/` }
-  return renderPageLayout({
+  const page = renderPageLayout({
     title: `${title} · Terramirror console`,
     header: html`${renderBrandLink('./', 'console')}${renderMainNavigation(links, tab)}
 <form class="search end" role="search" aria-label="Search the console" action="search">${SEARCH_INPUT}<button>Find</button></form>`,
@@ -73,19 +76,21 @@ export function renderConsolePage(
     footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(context) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
 ${renderPostForm(context, 'sign-out', html`<button>Sign out</button>`)}`,
     style: STYLE,
-    script: LIVE_SCRIPT,
+    script: LIVE_JOB_SCRIPT,
     allows: ['forms', 'fetch'],
   })
+  return status === undefined ? page : { ...page, status }
 }
 
-/** `next` is the page to open afterwards. */
+/** `next` is the page to open afterwards. `hasLostForm`: the visitor has sent a form without a session. */
 export function renderConsoleSignIn(
-  { next, hasSso }: { next: string; hasSso: boolean },
+  { next, hasSso, hasLostForm }: { next: string; hasSso: boolean; hasLostForm?: boolean },
   problem?: Parameters<typeof renderErrorNotice>[0],
 ): HtmlPageResponse {
   const main = html`<form class="confirm" method="post" action="sign-in">
 <h1>Sign in to the console</h1>
 ${problem && renderErrorNotice(problem)}
+${hasLostForm && html`<div class="notice" role="alert"><p><strong>Nothing was done,</strong> because your session had ended. Sign in, and then send the form again.</p></div>`}
 ${hasSso && html`<p><a class="button primary" href="${buildConsoleUrl('sso', { next })}">Sign in with your company account</a></p>`}
 <input type="hidden" name="next" value="${next}"><input type="text" value="operator" autocomplete="username" hidden>
 <p class="field"><label for="token">Admin token</label><input type="password" id="token" name="token" required autocomplete="current-password"></p>
@@ -162,27 +167,3 @@ export async function readConsoleActivityOrEmpty({
     return { history: NO_HISTORY, failure: renderErrorNotice(report(error)) }
   }
 }
-
-/**
- * While a page shows a running job, refetches the page every second and updates the `data-live` elements. Screen
- * readers announce only the end of the job.
- */
-const LIVE_SCRIPT = `(async () => {
-  while (document.querySelector('[data-running]')) {
-    await new Promise((resolve) => setTimeout(resolve, 1000))
-    if (document.hidden) continue
-    const text = await fetch(location.href).then((response) => response.ok && response.text()).catch(() => false)
-    if (!text) continue
-    const fresh = new DOMParser().parseFromString(text, 'text/html')
-    const isOver = !fresh.querySelector('[data-running]')
-    for (const element of document.querySelectorAll('[data-live]')) {
-      const next = fresh.querySelector('[data-live="' + element.dataset.live + '"]')
-      const keepsFocus = !isOver && element.contains(document.activeElement)
-      if (next && !keepsFocus && !element.isEqualNode(next)) element.replaceWith(next)
-    }
-    if (isOver) {
-      document.getElementById('copied').textContent = 'The job has ended.'
-      return
-    }
-  }
-})()`

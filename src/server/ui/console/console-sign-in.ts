@@ -1,6 +1,4 @@
-import { randomBytes } from 'node:crypto'
-import type { IncomingMessage } from 'node:http'
-import type { TLSSocket } from 'node:tls'
+import { createHmac, randomBytes } from 'node:crypto'
 import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
 import { MirrorError } from '../../../base/errors.ts'
@@ -26,9 +24,12 @@ import {
 } from '../../http/requests/single-sign-on.ts'
 import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
 import type { AuditLog } from '../../operations/audit/audit-log.ts'
+import { usesHttps } from './console-forms.ts'
 import type { ConsoleSession } from './console-page.ts'
 
-const COOKIE = 'terramirror-console'
+const COOKIE_PREFIX = 'terramirror-console'
+/** Each cookie costs a signature for every token and identity. */
+const MAX_COOKIES = 32
 
 export interface ConsoleSignInParts {
   readonly operators: OperatorAuthenticator
@@ -55,13 +56,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
 
   /** The role is that of the current configuration. */
   find(context: Context<Env>): ConsoleSession | undefined {
-    const { operators, browserLogin } = this.#parts
-    const owners = [...operators.listValid().map(asOwner), ...(browserLogin()?.accounts ?? [])]
-    const session = this.#sessions.find(getCookie(context, COOKIE) ?? '', owners)
-    if (session === undefined) return undefined
-    const { owner, holder, csrfToken } = session
-    const operator = 'identity' in owner ? holder && identityToOperator({ identity: owner.identity, holder }) : owner
-    return operator && mayUseConsole(operator) ? { operator, csrfToken } : undefined
+    return this.#listSessions(context)[0]?.session
   }
 
   /** @throws MirrorError `UNAUTHORIZED`, `ROLE_INSUFFICIENT` */
@@ -81,7 +76,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
     }
     fields.operator = operator.name
     if (!mayUseConsole(operator)) throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
-    setHttpOnlyCookie(context, COOKIE, this.#sessions.start(asOwner(operator)), {
+    setHttpOnlyCookie(context, this.#nameCookie(context), this.#sessions.start(asOwner(operator)), {
       lifetimeMs: this.#sessions.lifetimeMs(),
       isSecure: usesHttps(incoming),
     })
@@ -105,7 +100,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
         `the account ${getOidcTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
       )
     }
-    setHttpOnlyCookie(context, COOKIE, this.#sessions.start(account, holder), {
+    setHttpOnlyCookie(context, this.#nameCookie(context), this.#sessions.start(account, holder), {
       lifetimeMs: this.#sessions.lifetimeMs(),
       isSecure,
     })
@@ -113,12 +108,42 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
   }
 
   end(context: Context<Env>): Response {
-    this.#sessions.end(getCookie(context, COOKIE) ?? '')
-    setHttpOnlyCookie(context, COOKIE, '', {
-      lifetimeMs: 0,
-      isSecure: usesHttps((context.env as Env['Bindings']).incoming),
-    })
+    const isSecure = usesHttps((context.env as Env['Bindings']).incoming)
+    for (const { name, cookie } of this.#listSessions(context)) {
+      this.#sessions.end(cookie)
+      setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
+    }
     return sendNoStoreRedirect(context, './')
+  }
+
+  /**
+   * Browsers send a host's cookies to all its ports, so each mirror or fleet names its own cookie. The key of a single
+   * mirror would give a new name at every start.
+   */
+  #nameCookie(context: Context<Env>): string {
+    const scope = this.#parts.sessionKeys?.[0] ?? context.req.header('host') ?? ''
+    return `${COOKIE_PREFIX}-${createHmac('sha256', scope).update('cookie name').digest('hex').slice(0, 8)}`
+  }
+
+  /** The signature decides, and not the name, which differs between replicas while their key is rotated. */
+  #listSessions(context: Context<Env>): { name: string; cookie: string; session: ConsoleSession }[] {
+    const cookies = Object.entries(getCookie(context)).filter(([name]) => name.startsWith(COOKIE_PREFIX))
+    // Browsers send the oldest cookies first.
+    const newestFirst = cookies.slice(-MAX_COOKIES).reverse()
+    return newestFirst.flatMap(([name, cookie]) => {
+      const session = this.#readSession(cookie)
+      return session === undefined ? [] : { name, cookie, session }
+    })
+  }
+
+  #readSession(cookie: string): ConsoleSession | undefined {
+    const { operators, browserLogin } = this.#parts
+    const owners = [...operators.listValid().map(asOwner), ...(browserLogin()?.accounts ?? [])]
+    const session = this.#sessions.find(cookie, owners)
+    if (session === undefined) return undefined
+    const { owner, holder, csrfToken } = session
+    const operator = 'identity' in owner ? holder && identityToOperator({ identity: owner.identity, holder }) : owner
+    return operator && mayUseConsole(operator) ? { operator, csrfToken } : undefined
   }
 
   #login(): BrowserLogin {
@@ -152,9 +177,4 @@ function roleInsufficient(fact: string): MirrorError {
     `${fact}, and the console needs the role read or write; ask an operator of this mirror for it`,
     {},
   )
-}
-
-/** For the POST of a form. */
-function usesHttps({ socket, headers }: IncomingMessage): boolean {
-  return (socket as TLSSocket).encrypted || headers.origin?.startsWith('https:') === true
 }

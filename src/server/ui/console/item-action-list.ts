@@ -4,13 +4,16 @@ import type { ConsoleItem } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext } from './console-page.ts'
 
 /** Offers the actions that can have an effect on the item. */
-export function renderItemActionList({ catalog }: ConsolePageContext, { name, cached }: ConsoleItem): HtmlMarkup {
+export function renderItemActionList(
+  { catalog }: ConsolePageContext,
+  { nameWithRef, cached }: ConsoleItem,
+): HtmlMarkup {
   const pinned = cached.items.filter((item) => catalog.isPinned(item)).length
   const offer = (label: string, text: string) =>
-    html`<li><a class="button" href="${buildConsoleUrl(label.toLowerCase(), { q: name })}">${label}…</a> <span>${text}</span></li>`
+    html`<li><a class="button" href="${buildConsoleUrl(label.toLowerCase(), { q: nameWithRef })}">${label}…</a> <span>${text}</span></li>`
   return html`<ul class="acts">
 ${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
-${offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
+${!catalog.isSealed(cached) && offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
 ${pinned < cached.items.length && offer('Pin', 'Protects it from eviction and purge.')}
 ${pinned > 0 && offer('Unpin', 'Allows it to be evicted and purged again.')}
 ${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}

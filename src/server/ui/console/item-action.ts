@@ -6,6 +6,8 @@ import type { ConsolePageContext, RenderedConsolePage } from './console-page.ts'
 
 /** Something that an operator does to one item: its preview, and the work. */
 export interface ItemAction {
+  /** True if it acts on one ref of a repository. The other actions ignore a ref. */
+  readonly usesRef?: boolean
   readonly describe: (
     context: ConsolePageContext,
     subject: ConsoleItem,

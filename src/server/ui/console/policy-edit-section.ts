@@ -19,7 +19,7 @@ ${!edits.isBanEnforced && html`<p class="notice">A ban has no effect while the g
 }
 
 function showBan(ban: ProposedPolicyEdits['ban']): HtmlMarkup {
-  if (ban === 'exists') return html`<p>An entry of <code>policy.versions</code> bans this version already.</p>`
+  if (ban === 'exists') return html`<p>The global policy or an import bans this version already.</p>`
   if (ban === 'inexpressible')
     return html`<p>A constraint cannot name a version with more than three numbers. To ban it, limit the module to a range in <code>policy.versions</code>.</p>`
   const notes = [

@@ -1,47 +1,67 @@
+import { hasErrorCode } from '../../../base/errors.ts'
+import { toChangedRefreshResult } from '../../operations/refresh/changed-result.ts'
 import { renderActionResultPage, renderCheckbox } from './action.ts'
-import { buildConsoleUrl, stripDefaultOrigin } from './console-page.ts'
+import type { ConsoleItem } from './console-item.ts'
+import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import type { ItemAction } from './item-action.ts'
+import { describeAcceptConsequence, listRefreshEffects } from './refresh-effects.ts'
 
 export const refreshItemAction: ItemAction = {
-  async describe(_, { cached, version, kind }) {
-    const isWhole = version === undefined && kind !== 'repository'
+  usesRef: true,
+  async describe({ catalog }, subject) {
+    if (catalog.isSealed(subject.cached)) {
+      const effects = ['This mirror is sealed, so it contacts no origin. To update the item, import a newer export.']
+      return { effects, button: false }
+    }
+    return { ...describeRefresh(subject), button: 'Refresh' }
+  },
+  async run(context, subject, form, audit) {
+    const version = subject.version ?? subject.ref
+    const request = { address: subject.address, ...(version && { version }) }
+    const name = stripDefaultOrigin(context, subject.nameWithRef)
+    const back = buildConsoleUrl('item', { q: subject.nameWithRef })
+    try {
+      const result = await context.operations.refresh.refresh(request, { accept: form.has('accept'), audit })
+      return renderActionResultPage(`Refreshed ${name}`, listRefreshEffects(context, subject, result), back)
+    } catch (error) {
+      const { title, effects } = explainFailure(context, subject, error)
+      context.report(error)
+      return { ...renderActionResultPage(`${name} ${title}`, effects, back), status: 409 }
+    }
+  },
+}
+
+function describeRefresh({ kind, version, ref, cached: { origin } }: ConsoleItem) {
+  const offerAccept = (label: string) => renderCheckbox('accept', label, describeAcceptConsequence(kind))
+  if (kind === 'repository') {
     return {
       effects: [
-        `Requests ${isWhole ? 'the list of versions' : 'it'} from ${cached.origin} again.`,
-        'Cached files stay as they are, unless you replace them.',
+        `Requests the branches and tags from ${origin} again.`,
+        'Branches follow the origin. If a release tag was moved, you see both commits and can accept the move.',
       ],
-      options:
-        !isWhole &&
-        cached.items.length > 0 &&
-        renderCheckbox(
-          'accept',
-          'Replace the cached files if the origin has different files',
-          'Clients whose lock files have the original checksums will then fail.',
-        ),
-      button: 'Refresh',
+      options: ref !== undefined && offerAccept(`Accept the move if the origin has moved ${ref}`),
     }
-  },
-  async run(context, { address, version, name }, form, audit) {
-    const request = { address, ...(version && { version }) }
-    const { outcome, added, changes } = await context.operations.refresh.refresh(request, {
-      accept: form.has('accept'),
-      audit,
-    })
-    const outcomeMessages = {
-      unchanged: 'Nothing has changed.',
-      grown: 'The origin has new versions or platforms.',
-      changed: 'The origin has different files.',
-      replaced: 'The cached files were replaced.',
-    }
-    const effects = [
-      outcomeMessages[outcome],
-      added.length > 0 && `New: ${added.join(', ')}.`,
-      ...changes.map(({ filename }) => `Changed: ${filename}`),
-    ]
-    return renderActionResultPage(
-      `Refreshed ${stripDefaultOrigin(context, name)}`,
-      effects,
-      buildConsoleUrl('item', { q: name }),
-    )
-  },
+  }
+  if (version === undefined)
+    return { effects: [`Requests the list of versions from ${origin} again.`, 'Cached files stay as they are.'] }
+  return {
+    effects: [
+      `Requests it from ${origin} again.`,
+      'If the origin has different files, you see both checksums and can accept the change.',
+    ],
+    options: offerAccept('Replace the cached files if the origin has different files'),
+  }
+}
+
+/** @throws `error`, unless it is a finding of the refresh */
+function explainFailure(context: ConsolePageContext, subject: ConsoleItem, error: unknown) {
+  if (hasErrorCode(error, 'ACCEPT_REQUIRED')) {
+    const effects = listRefreshEffects(context, subject, toChangedRefreshResult(error))
+    return { title: 'was not replaced', effects }
+  }
+  if (!hasErrorCode(error, 'ITEM_NOT_FOUND')) throw error
+  return {
+    title: 'is not cached',
+    effects: ['There is nothing to refresh. The mirror fetches it from the origin when a client requests it.'],
+  }
 }

@@ -231,11 +231,11 @@ describe.skipIf(!ready)('a cached module', () => {
     source.git('tag', '--force', 'v1')
     expect((await requestModuleDownload(mirror, module, '1.0.0')).json()).toMatchObject({
       code: 'RELEASE_CHANGED',
-      error: expect.stringContaining('purge this version with --forget'),
+      error: expect.stringContaining('refresh it with --accept'),
     })
     expect(await run('explain')).toContain('is not cached; its origin now offers different content')
-    expect(await run('refresh', '--accept')).toContain('purge it with --forget')
-    expect(await run('purge', '--yes', '--forget')).toContain('has forgotten the checksums')
+    expect(await run('refresh')).toContain('Nothing was replaced')
+    expect(await run('refresh', '--accept')).toContain('replaced by what the origin offers now')
     expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
   })
 

@@ -15,5 +15,5 @@ test('if the archive of an evicted module unpacks differently, clients print the
   const offered = { revision, tarDigest: 'c'.repeat(64), digest: 'd'.repeat(64) }
   const check = async () => assertRemovedModuleUnchanged(id, cached, offered)
   const { reasonPhrase } = toErrorResponse(await check().catch((error: unknown) => error), 'id')
-  expect(reasonPhrase).toMatch(/the same archive now unpacks differently.*purge this version with --forget/)
+  expect(reasonPhrase).toMatch(/the same archive now unpacks differently.*refresh it with --accept/)
 })
