@@ -113,7 +113,9 @@ function formatResult(result: RefreshResult): string[] {
       `Release tags do not follow their origin. To accept a change: terramirror refresh ${address} TAG --accept`,
     )
   if (frozenTags.some(({ to }) => to === null))
-    lines.push(`A deleted release tag is still served. To drop it: terramirror purge ${address} --forget`)
+    lines.push(
+      `A deleted release tag whose commit is lost cannot be served. To forget it: terramirror purge ${address} --forget`,
+    )
   return lines
 }
 

@@ -61,10 +61,13 @@ describe.runIf(hasPrograms('git'))('refreshing a repository', () => {
     expect((await readAudit())[0]).toMatchObject({ target: `${q} v1.0.0`, effect: 'replaced' })
   })
 
-  test('never advises accepting a deleted tag, which only a purge drops', async () => {
-    const [q, repository] = [getGitItemName('dns'), await testbed.publish('dns')]
+  test('never advises accepting a lost tag, which only a purge can forget', async () => {
+    const q = getGitItemName('dns')
+    await testbed.publish('dns')
     await testbed.clone(mirror, 'dns')
-    repository.git('tag', '--delete', 'v1.0.0')
+    await send('purge', { q })
+    const recreated = await testbed.publish('dns', { 'main.tf': '# recreated' })
+    recreated.git('tag', '--delete', 'v1.0.0')
     const outputs = [await send('refresh', { q })]
     for (const args of [[], ['v1.0.0', '--accept']]) {
       const { stdout, stderr } = await runAdminCommand(mirror, 'refresh', q, ...args)
@@ -72,10 +75,11 @@ describe.runIf(hasPrograms('git'))('refreshing a repository', () => {
     }
     for (const output of outputs) {
       expect(output).toMatch(/deleted.*purge.*forget/s)
-      expect(output).not.toMatch(/accept/i)
+      expect(output).not.toMatch(/[Aa]ccept/)
     }
     await send('purge', { q, forget: 'on' })
-    await expect(testbed.clone(mirror, 'dns', 'v1.0.0')).rejects.toThrow('not found')
+    await testbed.clone(mirror, 'dns')
+    expect(await send('refresh', { q })).toContain('Nothing has changed')
   })
 })
 

@@ -2,7 +2,7 @@ import { type Context, Hono } from 'hono'
 import { html } from 'hono/html'
 import { MirrorError } from '../../../base/errors.ts'
 import type { AdminHonoEnv } from '../../admin/admin-env.ts'
-import { createAuditMiddleware } from '../../admin/audit-middleware.ts'
+import { createAuditMiddleware, redactPasswordInNamePrefix } from '../../admin/audit-middleware.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import { describeOperatorRoleSource, setRequestOperator } from '../../admin/operators.ts'
 import { limitRequestBodies } from '../../admin/request-limits.ts'
@@ -162,8 +162,10 @@ function addAction(
   const audited = createAuditMiddleware(parts.audit, () => ({ action: auditName, target: '' }))
   app.post(`/console/${name}`, parts.limit, audited, async (context) => {
     const { change } = context.var
-    const pageContext = requireWriteRole(context)
     const form = await readForm(context)
+    // An action names its target only when it begins, which a denied or invalid one never does.
+    change.target = redactPasswordInNamePrefix(form.get('q') ?? form.get('id') ?? '')
+    const pageContext = requireWriteRole(context)
     if (isFormSent(context, form)) {
       change.discard()
       return show(context, renderSentFormPage(form))

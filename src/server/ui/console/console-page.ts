@@ -55,7 +55,7 @@ const TABS = {
 }
 const MAX_NAMED_CALLERS = 3
 const NO_HISTORY: ActivityHistory = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
-const SEARCH_INPUT = html`<input type="search" name="q" required aria-label="Request ID, project, caller or item" placeholder="Request ID, project or item">`
+const SEARCH_INPUT = html`<input type="search" name="q" required aria-label="Error, request ID, project, caller or item" placeholder="Error, project or item">`
 const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
 @media (min-width:48rem){.bar{column-gap:1.5rem}.bar nav{column-gap:1.1rem}.bar .search{flex-basis:15.5rem}.bar .search button{display:none}}
 @media (max-width:47.99rem){.job{font-size:1.25rem}form .choice span{padding-inline:.35rem}}

@@ -1,8 +1,8 @@
 import { createHmac, randomBytes } from 'node:crypto'
 import type { Context } from 'hono'
 import { getCookie } from 'hono/cookie'
-import { MirrorError } from '../../../base/errors.ts'
-import { getOidcTokenHolderName } from '../../../base/token-holder.ts'
+import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
+import { getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
 import type { BrowserLogin } from '../../access/caller-authenticator.ts'
 import { getAuditClientAddress } from '../../admin/audit-middleware.ts'
 import {
@@ -23,7 +23,7 @@ import {
   setHttpOnlyCookie,
 } from '../../http/requests/single-sign-on.ts'
 import type { AdminApiObserver } from '../../metrics/admin-metrics.ts'
-import type { AuditLog } from '../../operations/audit/audit-log.ts'
+import type { AuditEntry, AuditLog } from '../../operations/audit/audit-log.ts'
 import { usesHttps } from './console-forms.ts'
 import type { ConsoleSession } from './console-page.ts'
 
@@ -75,7 +75,10 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       throw new MirrorError('UNAUTHORIZED', message, {})
     }
     fields.operator = operator.name
-    if (!mayUseConsole(operator)) throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
+    if (!mayUseConsole(operator)) {
+      void this.#recordMissingRole(context, { who: operator.name })
+      throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
+    }
     setHttpOnlyCookie(context, this.#nameCookie(context), this.#sessions.start(asOwner(operator)), {
       lifetimeMs: this.#sessions.lifetimeMs(),
       isSecure: usesHttps(incoming),
@@ -92,9 +95,15 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
   /** @throws MirrorError `ROLE_INSUFFICIENT`, or the same errors as `finishBrowserSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
     if (this.find(context) && !hasPendingBrowserSignIn(context)) return sendNoStoreRedirect(context, './')
-    const { account, holder, next, isSecure } = await finishBrowserSignIn(context, this.#login())
+    const signedIn = await finishBrowserSignIn(context, this.#login()).catch(async (error: unknown) => {
+      const holder = hasErrorCode(error, 'TOKEN_REFUSED') ? error.fields.holder : undefined
+      if (holder) await this.#recordMissingRole(context, describeHolder(holder))
+      throw error
+    })
+    const { account, holder, next, isSecure } = signedIn
     const operator = identityToOperator({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
+      await this.#recordMissingRole(context, { ...describeHolder(holder), identity: account.name })
       const role = operator ? `the role ${operator.role}` : 'no admin role'
       throw roleInsufficient(
         `the account ${getOidcTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
@@ -146,6 +155,17 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
     return operator && mayUseConsole(operator) ? { operator, csrfToken } : undefined
   }
 
+  /** Never rejects, because a full disk must not change the response. */
+  async #recordMissingRole(
+    context: Context<Env>,
+    caller: Pick<AuditEntry, 'who' | 'identity' | 'subject'>,
+  ): Promise<void> {
+    const { incoming } = context.env as Env['Bindings']
+    const request = { client: getAuditClientAddress(incoming), requestId: recordMatchedRoute(context).id }
+    const denial = { action: 'authenticate', target: '', result: 'refused', code: 'ROLE_INSUFFICIENT' } as const
+    await this.#parts.audit.record([{ ...caller, ...request, ...denial }]).catch(() => undefined)
+  }
+
   #login(): BrowserLogin {
     const login = this.#parts.browserLogin()
     if (login !== undefined) return login
@@ -161,6 +181,10 @@ function getConsoleUrl<Env extends HonoNodeEnv>(context: Context<Env>): URL {
   const { headers } = (context.env as Env['Bindings']).incoming
   const page = headers['sec-fetch-site'] === 'same-origin' ? URL.parse('./', headers.referer) : null
   return page?.pathname.endsWith('/console/') ? page : new URL('console/', getMirrorBaseUrl(context, undefined))
+}
+
+function describeHolder(holder: OidcTokenHolder): Pick<AuditEntry, 'who' | 'subject'> {
+  return { who: getOidcTokenHolderName(holder), subject: holder.subject }
 }
 
 function asOwner(operator: StaticTokenOperator): StaticTokenOperator & { fingerprint: string } {

@@ -73,7 +73,7 @@ function describeFrozenTag(context: ConsolePageContext, address: string, { ref, 
       : html`Clients still get <code>${from}</code>.`
   if (to === null) {
     const purge = buildConsoleUrl('purge', { q: address })
-    return html`The origin deleted the release tag ${renderBreakableName(ref)}. ${served} To drop the tag, <a href="${purge}">purge the repository</a> and forget its checksums.`
+    return html`The origin deleted the release tag ${renderBreakableName(ref)}. ${served} To forget the tag, <a href="${purge}">purge the repository</a> and forget its checksums.`
   }
   return html`The origin moved the release tag ${renderBreakableName(ref)} to <code>${to}</code>. ${served} Ask the publisher why it moved. ${describeAcceptConsequence('repository')}
 ${renderAcceptButton(context, `${address} ${ref}`, `Accept the move of ${ref}`)}`
