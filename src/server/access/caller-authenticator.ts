@@ -12,6 +12,8 @@ export interface RequestCredentials {
   readonly pathToken?: string | undefined
   /** The segment of a signed link. */
   readonly link?: string | undefined
+  /** The file name of a signed link. */
+  readonly linkFile?: string | undefined
   /** The cookie of a browser that signed in at the OIDC provider. */
   readonly session?: string | undefined
   /** The client prefers a rejection of its JWT to matching a later identity than this one, or none. */
@@ -31,6 +33,8 @@ export interface LinkOrSessionOwner {
 /** The path segment that makes the links in one metadata response work without credentials. */
 export interface SignedLinkSegment {
   readonly segment: string
+  /** What the file name of an archive starts with, to name the holder of an OIDC token. */
+  readonly filePrefix?: string | undefined
   /** True as long as a new response would get the same segment. */
   readonly isCurrent: () => boolean
 }

@@ -78,10 +78,11 @@ export class CredentialAuthenticator implements CallerAuthenticator {
     token,
     pathToken,
     link,
+    linkFile,
     session,
     requiredIdentity,
   }: RequestCredentials): RequestCaller | Promise<RequestCaller> {
-    if (link !== undefined) return this.#byLink(link, token)
+    if (link !== undefined) return this.#byLink(link, linkFile, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#createIdentityCaller(owner.identity, holder), hasSession: true }
@@ -93,12 +94,12 @@ export class CredentialAuthenticator implements CallerAuthenticator {
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
   }
 
-  #byLink(link: string, token: string | undefined): RequestCaller {
-    const { owner, assertScope } = this.#parts.links.verify(link, this.#accounts)
+  #byLink(link: string, file: string | undefined, token: string | undefined): RequestCaller {
+    const { owner, holder, assertScope } = this.#parts.links.verify(link, this.#accounts, file)
     const { fields, view } = this.#admit(owner)
-    // `exec` also sends its JWT, which names the project.
+    // `exec` also sends its JWT, which has all claims of the holder.
     const known = token === undefined ? undefined : this.#jwts.get(hash('sha256', token))?.caller.fields
-    return { fields: known?.caller === owner.name ? known : fields, view, assertScope }
+    return { fields: known?.caller === owner.name ? known : { ...fields, ...holder }, view, assertScope }
   }
 
   #byPath(token: string): RequestCaller {
@@ -149,11 +150,13 @@ export class CredentialAuthenticator implements CallerAuthenticator {
   }
 
   #createIdentityCaller({ name, issuer }: OidcIdentityConfig, holder: OidcTokenHolder): RequestCaller {
-    const caller = this.#accounts.get(name)?.caller
-    if (caller === undefined) throw new Error(`there is no identity ${name}`)
+    const account = this.#accounts.get(name)
+    if (account === undefined) throw new Error(`there is no identity ${name}`)
+    const { caller } = account
     const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }
     const identityRank = this.#parts.auth.identities.findIndex((each) => each.name === name)
-    return { ...caller, fields: { ...caller.fields, issuer, ...holder }, view, identityRank }
+    const signLink = (scope: string) => this.#parts.links.sign(account, scope, holder)
+    return { fields: { ...caller.fields, issuer, ...holder }, view, identityRank, signLink }
   }
 
   /** With a `host` block, clients send the origin's token. That must not lock them out of anonymous access. */

@@ -1,6 +1,7 @@
 import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
 import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
+import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import { createFreshnessCheck } from '../mirror/freshness.ts'
 import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticator.ts'
 
@@ -11,6 +12,13 @@ import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticat
 const ROUNDING = 1 / 12
 /** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
 const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
+/**
+ * `for-CLAIM-NAME.SIGNATURE.`, before a file name. It grants nothing, and only says whose download this is. No route
+ * reads the file name, so a link works with or without it, at every replica.
+ */
+const HOLDER_PREFIX = /^(for-(project|user|subject)-([\w-]+))\.([\w-]{22})\./
+/** A longer name is left out, so that the file name fits in a file system. */
+const MAX_HOLDER_BYTES = 100
 const REMEDY = 'run the command again to get a new one'
 const KEY_FILE = 'link-key'
 const MIN_KEY_LENGTH = 32
@@ -35,25 +43,28 @@ export class LinkSigner {
   }
 
   /** A link for `owner` to the files of `scope`. */
-  sign(owner: LinkOrSessionOwner, scope: string): SignedLinkSegment {
+  sign(owner: LinkOrSessionOwner, scope: string, holder?: OidcTokenHolder): SignedLinkSegment {
     const { keys, validForMs, now } = this.#options
     const stepMs = Math.ceil(validForMs * ROUNDING)
     const from = Math.floor(now() / stepMs) * stepMs
     const payload = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${hashScope(scope)}`
     return {
       segment: `${payload}.${computeSignature(keys[0], payload, owner)}`,
+      filePrefix: holder && formatHolderPrefix(keys[0], payload, holder),
       isCurrent: createFreshnessCheck(from, stepMs, now),
     }
   }
 
   /**
-   * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist.
+   * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist. `holder`
+   * has the claim that `file` names, if that was signed for this link.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
   verify<Owner extends LinkOrSessionOwner>(
     segment: string,
     owners: ReadonlyMap<string, Owner>,
-  ): { owner: Owner; assertScope: (scope: string | undefined) => void } {
+    file = '',
+  ): { owner: Owner; holder: Readonly<Record<string, string>>; assertScope: (scope: string | undefined) => void } {
     const { keys, now } = this.#options
     const [, payload = '', name = '', expiry, digest, signature = ''] = SEGMENT.exec(segment) ?? []
     const owner = owners.get(name)
@@ -71,7 +82,7 @@ export class LinkSigner {
       if (scope !== undefined && hashScope(scope) === digest) return
       throw new MirrorError('LINK_INVALID', `this link was issued for another resource; ${REMEDY}`, {})
     }
-    return { owner, assertScope }
+    return { owner, holder: readHolderPrefix(keys, payload, file), assertScope }
   }
 }
 
@@ -88,6 +99,26 @@ export async function loadOrCreateLinkKey(stateDir: string): Promise<string> {
   }
   await directory.write(KEY_FILE, `${key}\n`, 0o600)
   return key
+}
+
+function formatHolderPrefix(key: string, payload: string, holder: OidcTokenHolder): string | undefined {
+  const claim = (['project', 'user'] as const).find((each) => holder[each] !== undefined) ?? 'subject'
+  const name = Buffer.from(holder[claim] ?? '')
+  if (name.length > MAX_HOLDER_BYTES) return undefined
+  const label = `for-${claim}-${name.toString('base64url')}`
+  return `${label}.${signHolderLabel(key, payload, label)}.`
+}
+
+function readHolderPrefix(keys: readonly string[], payload: string, file: string): Record<string, string> {
+  const [, label, claim = '', name = '', signature = ''] = HOLDER_PREFIX.exec(file) ?? []
+  if (label === undefined) return {}
+  const isSignedBy = (key: string): boolean =>
+    timingSafeEqual(Buffer.from(signature), Buffer.from(signHolderLabel(key, payload, label)))
+  return keys.some(isSignedBy) ? { [claim]: Buffer.from(name, 'base64url').toString() } : {}
+}
+
+function signHolderLabel(key: string, payload: string, label: string): string {
+  return createHmac('sha256', key).update(`holder\n${payload}\n${label}`).digest('base64url').slice(0, 22)
 }
 
 function hashScope(scope: string): string {

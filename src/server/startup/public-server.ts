@@ -48,8 +48,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
   const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options
   const authenticator = () => access.gate
   const proxies = () => access.proxies
-  const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
-  const history = withWantedListRecording(createRequestHistorySink(activity, isIdentity), wanted, mirror.sources)
+  const history = withWantedListRecording(createRequestHistorySink(activity), wanted, mirror.sources)
   const recorder = new RequestLogAndMetricsRecorder({
     log,
     metrics,

@@ -10,6 +10,7 @@ export const CATALOG_SESSION_COOKIE = 'terramirror-session'
 const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers(?:-uncompressed)?|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
 /** No host, name or version begins with `~`. Git repositories may, but they have no links. */
 const LINK = /^(\/(?:providers(?:-uncompressed)?|v1)\/[^?~]*\/)(~[^/?]*)\//
+const FILE_NAME = /^[^?]*\/([^/?]*)/
 
 /**
  * Reads the credentials of a request, and removes any in its path from `incoming.url`, so that no route, message or
@@ -21,13 +22,14 @@ export function extractRequestCredentials(incoming: IncomingMessage): RequestCre
   const rest = url.slice(prefix.length)
   const [upToLink = '', before = '', link] = (rest.includes('/~') && LINK.exec(rest)) || []
   incoming.url = before + rest.slice(upToLink.length)
+  const linkFile = link && FILE_NAME.exec(incoming.url)?.[1]
   // Other sites can make a browser send its cookies, so a session is valid only for GET and HEAD.
   const session =
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
       ? parse(headers.cookie, CATALOG_SESSION_COOKIE)[CATALOG_SESSION_COOKIE]
       : undefined
   const requiredIdentity = headers[EXPECTED_IDENTITY_HEADER]?.toString()
-  return { token: readToken(headers.authorization), pathToken, link, session, requiredIdentity }
+  return { token: readToken(headers.authorization), pathToken, link, linkFile, session, requiredIdentity }
 }
 
 /** True if a request target may contain a token or a signed link. */

@@ -10,42 +10,32 @@ import type { FinishedRequest, RequestHistorySink } from './request-recorder.ts'
 import { isGitUserAgent } from './user-agent.ts'
 
 type Fields = Readonly<Record<string, string>>
+type RoutedRequest = Pick<RequestLogContext, 'route' | 'fields' | 'listsRefs'>
 
 /** The routes that clients request for the version that they chose, even if its archive is in their own cache. */
 const CHOSEN_VERSION = /\/:version(?:\.json|\/download\/:os\/:arch)$/
+const FILE = '/:filename'
+const GIT_UPLOAD_PACK = '/git-upload-pack'
 const PROBE = DIAGNOSTIC_REQUEST_HEADER.toLowerCase()
+/** With this range, `exec` and sidecars report that they used their own copy of an archive. */
+const USE_REPORT_RANGE = 'bytes=0-0'
 
-/**
- * Turns requests into the history that operators see. A fetch is an archive download, or a request for its location.
- * For jobs with an OIDC token, download links name only the identity, so any request for a version's metadata counts
- * instead.
- */
-export function createRequestHistorySink(
-  activity: ActivityRecorder,
-  isIdentity: (caller: string) => boolean,
-): RequestHistorySink {
+/** Turns requests into the history that operators see. */
+export function createRequestHistorySink(activity: ActivityRecorder): RequestHistorySink {
   const toActivityRequest = (fields: Fields, client = '') => ({
     item: formatItem(fields),
     caller: fields.caller ?? client,
     project: getOidcTokenHolderName(fields),
   })
-  const classify = ({
-    route,
-    fields,
-  }: Pick<RequestLogContext, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
-    if (fields.repository !== undefined) return route.endsWith('/git-upload-pack') ? 'fetched' : 'listed'
-    if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
-    if (fields.subject !== undefined || CHOSEN_VERSION.test(route)) return 'fetched'
-    const isArchive = route.endsWith('/:filename') && !route.includes('/checksums/')
-    return isArchive && !isIdentity(fields.caller ?? '') ? 'fetched' : undefined
-  }
   return {
     ended(logContext, finished) {
-      const { error, fields, client, outcome, id: requestId } = logContext
-      const { status, complete, incoming } = finished
-      const isServed = complete && status >= 200 && status < 400 && outcome !== 'negative'
-      const kind = isServed && incoming.method !== 'HEAD' ? classify(logContext) : undefined
-      if (kind !== undefined) activity[kind](toActivityRequest(fields, client), logContext.hidden)
+      const { error, fields, client, id: requestId } = logContext
+      const { method, headers } = finished.incoming
+      const isServed = wasServed(logContext, finished)
+      const kind = method === 'HEAD' ? undefined : classify(logContext)
+      if (isServed && kind !== undefined) activity[kind](toActivityRequest(fields, client), logContext.hidden)
+      if (!isServed && isNeededToInstall(logContext) && method !== 'HEAD' && headers.range !== USE_REPORT_RANGE)
+        activity.downloadFailed(toActivityRequest(fields, client), performance.now() - logContext.startedAt)
       // If the response was served, the error only explains why it was stale.
       if (!isMirrorError(error) || isServed || !isNotable(error, fields, finished)) return
       const { caller, holder } = error.fields as { caller?: string; holder?: OidcTokenHolder }
@@ -58,6 +48,29 @@ export function createRequestHistorySink(
       return kind && ((client) => activity[kind](toActivityRequest(response.fields, client), response.hidden))
     },
   }
+}
+
+/** What it means if a request is served. */
+function classify(request: RoutedRequest): 'downloaded' | 'chose' | 'listed' | undefined {
+  const { route, fields, listsRefs } = request
+  if (listsRefs) return 'chose'
+  if (route.endsWith(GIT_UPLOAD_PACK)) return 'downloaded'
+  if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
+  if (route.endsWith(FILE) && !route.includes('/checksums/')) return 'downloaded'
+  // A link may be unable to name the holder of an OIDC token, so any request for a version's metadata counts.
+  return fields.subject !== undefined || CHOSEN_VERSION.test(route) ? 'chose' : undefined
+}
+
+/** True for an archive, the checksums that a client verifies it with, and the objects of a repository. */
+function isNeededToInstall({ route, fields }: RoutedRequest): boolean {
+  if (route.endsWith(GIT_UPLOAD_PACK)) return fields.repository !== undefined
+  return route.endsWith(FILE) && fields.version !== undefined
+}
+
+function wasServed({ route, outcome, error }: RequestLogContext, { status, complete }: FinishedRequest): boolean {
+  // Git gets some errors inside a successful response.
+  if (error !== undefined && route.endsWith(GIT_UPLOAD_PACK)) return false
+  return complete && status >= 200 && status < 400 && outcome !== 'negative'
 }
 
 function formatItem({ provider, module, program, repository, version }: Fields): string {

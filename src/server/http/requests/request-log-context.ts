@@ -28,6 +28,8 @@ export interface RequestLogContext {
   originSizeRatio?: number
   /** The client retries this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
+  /** A POST of git that requests only refs, as `git ls-remote` does. */
+  listsRefs?: boolean
   outcome?: CacheOutcome
   /** See `ValueWithCacheOutcome.staleForMs`. */
   staleForMs?: number

@@ -26,7 +26,7 @@ export const PROVIDER_REGISTRY_BASE_PATH = '/v1/providers/'
 /**
  * Where `VERSION.json` points for an archive: only unreserved characters and percent encoding,
  * because proxies and clients disagree about all others.
- * Version and platform have their own segments; the file name is for people and is never parsed.
+ * Version and platform have their own segments; no route reads the file name.
  * The link to an uncompressed copy also has the digest of its original, so that its bytes never change.
  */
 export function formatProviderArchiveLink(
@@ -40,7 +40,7 @@ export function formatProviderArchiveLink(
     version,
     ...signatureSegments(signed),
     ...(copyOf ? ['copies', copyOf] : []),
-    ...archiveSegments(address, version, platform),
+    ...archiveSegments(address, version, platform, signed),
   ]
     .map(encodeURIComponent)
     .join('/')
@@ -60,7 +60,7 @@ export function buildProviderDownloadLinks(
   const link = (...segments: string[]): string =>
     ['..', '..', ...signatureSegments(signed), ...segments.map(encodeURIComponent)].join('/')
   return {
-    archive: link('archives', ...archiveSegments(address, version, platform)),
+    archive: link('archives', ...archiveSegments(address, version, platform, signed)),
     sums: link('checksums', sums, name),
     signature: link('checksums', signature, `${name}.sig`),
   }
@@ -76,8 +76,9 @@ export function formatModuleDownloadLink(
 ): string {
   const base = ['.', ...signatureSegments(signed)].join('/')
   const directory = subfolder === '' ? '' : `//${escapeSubdirectory(subfolder)}`
-  if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
-  return `${base}/archives/${digest}/module.tar.gz${directory}?checksum=sha256:${digest}`
+  const file = formatFileName('module.tar.gz', signed)
+  if (digest === undefined) return `${base}/archive/${file}${directory}`
+  return `${base}/archives/${digest}/${file}${directory}?checksum=sha256:${digest}`
 }
 
 /** Where a service discovery document points for the services of an origin; `base` leads to the root of the mirror. */
@@ -89,9 +90,18 @@ export function buildServiceDiscoveryLinks(
   return { providers: `${base}v1/providers/${name}/`, modules: `${base}v1/modules/${name}/` }
 }
 
-function archiveSegments(address: ProviderAddress, version: Version, platform: Platform): string[] {
+function archiveSegments(
+  address: ProviderAddress,
+  version: Version,
+  platform: Platform,
+  signed: SignedLinkSegment | undefined,
+): string[] {
   const name = `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
-  return [formatPlatform(platform), name]
+  return [formatPlatform(platform), formatFileName(name, signed)]
+}
+
+function formatFileName(name: string, signed: SignedLinkSegment | undefined): string {
+  return (signed?.filePrefix ?? '') + name
 }
 
 function signatureSegments(signed: SignedLinkSegment | undefined): string[] {

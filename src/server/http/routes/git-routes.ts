@@ -62,9 +62,10 @@ export function createGitRoutes(
   })
 
   routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
-    recordMatchedRoute(context)
+    const logContext = recordMatchedRoute(context)
     const address = await repositories.find(getCallerAccessView(context), parseRequestedRepository(context))
     using body = await bodyReader.read(context.env.incoming)
+    logContext.listsRefs = body.bytes.includes('command=ls-refs')
     return await sendUploadPack(context, repositories, { address, body: body.bytes, maxStallMs })
   })
 

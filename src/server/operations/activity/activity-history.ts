@@ -39,6 +39,15 @@ const CallerItemUsageSummary = z.object({
 })
 export type CallerItemUsageSummary = z.infer<typeof CallerItemUsageSummary>
 
+const FetchSummary = CallerItemUsageSummary.extend({
+  /**
+   * Set if the caller has requested only metadata from `since` to `lastAt`. `previousAt` is its last fetch before that.
+   * See `unconfirmed-fetches.ts`.
+   */
+  unconfirmed: z.object({ since: Time, previousAt: Time.optional() }).optional(),
+})
+export type FetchSummary = z.infer<typeof FetchSummary>
+
 /** Requests that failed with the same code. The message fields come from the latest request. */
 const RejectedRequestSummary = CallerItemUsageSummary.extend({
   code: z.string(),
@@ -67,7 +76,9 @@ export type StoredUsageHistoryCoverage = z.infer<typeof StoredUsageHistoryCovera
 export interface ActivityHistory {
   readonly hours: HourlyTraffic[]
   readonly rejections: RejectedRequestSummary[]
-  readonly fetches: CallerItemUsageSummary[]
+  readonly fetches: FetchSummary[]
+  /** The latest downloads that did not complete, each from its start to its end. They withdraw unconfirmed fetches. */
+  readonly failedDownloads?: CallerItemUsageSummary[] | undefined
   /** Requests for version lists. Their items have no version, and their counts leave out repeated responses. */
   readonly lists: CallerItemUsageSummary[]
   readonly coverage: StoredUsageHistoryCoverage
@@ -77,19 +88,20 @@ export interface ActivityHistory {
 export const storedActivitySchema = z.object({
   hours: z.array(HourlyTraffic.partial({ savedBytes: true }).extend({ hitBytes: z.number().optional() })),
   rejections: z.array(RejectedRequestSummary),
-  fetches: z.array(CallerItemUsageSummary),
+  fetches: z.array(FetchSummary),
+  failedDownloads: z.array(CallerItemUsageSummary).optional(),
   lists: z.array(CallerItemUsageSummary).optional(),
   coverage: StoredUsageHistoryCoverage.optional(),
 })
 
 /** Estimates the fields that an older release did not store. The coverage estimate is conservative. */
 export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchema>): ActivityHistory {
-  const { hours, rejections, fetches, lists = [], coverage = inferCoverage(fetches) } = stored
+  const { hours, rejections, fetches, failedDownloads, lists = [], coverage = inferCoverage(fetches) } = stored
   const complete = hours.map(({ hitBytes, ...hour }) => ({
     ...hour,
     savedBytes: hour.savedBytes ?? hitBytes ?? Math.max(0, hour.sentBytes - hour.receivedBytes),
   }))
-  return { hours: complete, rejections, fetches, lists, coverage }
+  return { hours: complete, rejections, fetches, failedDownloads, lists, coverage }
 }
 
 /** Removes everything that identifies a caller. */

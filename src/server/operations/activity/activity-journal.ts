@@ -81,6 +81,6 @@ export class ActivityJournal implements ActivityStore {
   }
 }
 
-function countEntries({ fetches, lists, rejections }: ActivityHistory): number {
-  return fetches.length + lists.length + rejections.length
+function countEntries({ fetches, failedDownloads = [], lists, rejections }: ActivityHistory): number {
+  return fetches.length + failedDownloads.length + lists.length + rejections.length
 }

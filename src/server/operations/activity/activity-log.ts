@@ -3,13 +3,16 @@ import { HOUR_MS } from '../../../base/time-units.ts'
 import {
   type ActivityHistory,
   type CallerItemUsageSummary,
+  type FetchSummary,
   HourlyTraffic,
   type RejectedRequestSummary,
   type StoredUsageHistoryCoverage,
 } from './activity-history.ts'
+import { mergeFailedDownloads, mergeUnconfirmed, withdrawUnconfirmed } from './unconfirmed-fetches.ts'
 
 const MAX_HOURS = 31 * 24 + 100
 const MAX_REJECTIONS = 500
+const MAX_FAILED_DOWNLOADS = 500
 const MAX_LISTS = 2_000
 const MAX_EARLIER_IDS = 2_000
 const MAX_IDS_PER_REJECTION = 200
@@ -27,16 +30,19 @@ const WEEK_MS = 7 * 24 * HOUR_MS
 export class ActivityLog {
   readonly #hours = new Map<number, HourlyTraffic>()
   readonly #rejections = new Map<string, RejectedRequestSummary>()
-  readonly #fetches = new Map<string, CallerItemUsageSummary>()
+  readonly #fetches = new Map<string, FetchSummary>()
+  readonly #failedDownloads = new Map<string, CallerItemUsageSummary>()
   readonly #lists = new Map<string, CallerItemUsageSummary>()
   readonly #coverage: StoredUsageHistoryCoverage = {}
   #idCount = 0
 
   get isEmpty(): boolean {
-    return this.#hours.size + this.#rejections.size + this.#fetches.size + this.#lists.size === 0
+    const all = [this.#hours, this.#rejections, this.#fetches, this.#failedDownloads, this.#lists]
+    return all.every(({ size }) => size === 0)
   }
 
-  add({ hours = [], rejections = [], fetches = [], lists = [], coverage }: Partial<ActivityHistory>): this {
+  add(history: Partial<ActivityHistory>): this {
+    const { hours = [], rejections = [], fetches = [], failedDownloads = [], lists = [], coverage } = history
     for (const hour of hours) {
       const sum = { ...hour }
       const before = this.#hours.get(hour.at)
@@ -44,10 +50,12 @@ export class ActivityLog {
       this.#hours.set(hour.at, sum)
     }
     for (const each of rejections) this.#addRejection(each)
-    for (const each of fetches) merge(this.#fetches, keyOf(each), each)
+    for (const each of failedDownloads) this.#addFailedDownload(each)
+    for (const each of fetches) this.#addFetch(each)
     for (const each of lists) merge(this.#lists, keyOf(each), each)
     if (coverage !== undefined) this.#mergeCoverage(coverage)
     trim(this.#hours, MAX_HOURS, (all) => all.sort((a, b) => b.at - a.at))
+    trim(this.#failedDownloads, MAX_FAILED_DOWNLOADS, sortActivityByLatestRequest)
     trim(this.#lists, MAX_LISTS, rankFairlyByCaller)
     if (rejections.length > 0) this.#trimRejections()
     this.#trimFetches()
@@ -59,9 +67,30 @@ export class ActivityLog {
       hours: [...this.#hours.values()],
       rejections: [...this.#rejections.values()],
       fetches: [...this.#fetches.values()],
+      failedDownloads: [...this.#failedDownloads.values()],
       lists: [...this.#lists.values()],
       coverage: { ...this.#coverage },
     }
+  }
+
+  #addFetch(reported: FetchSummary): void {
+    const key = keyOf(reported)
+    const fetch = withdrawUnconfirmed(reported, this.#failedDownloads.get(key))
+    if (fetch === undefined) return
+    const before = this.#fetches.get(key)
+    const merged = merge(this.#fetches, key, fetch)
+    if (before !== undefined) merged.unconfirmed = mergeUnconfirmed(before, fetch)
+  }
+
+  #addFailedDownload(reported: CallerItemUsageSummary): void {
+    const key = keyOf(reported)
+    const before = this.#failedDownloads.get(key)
+    const failure = before ? mergeFailedDownloads(before, reported) : reported
+    this.#failedDownloads.set(key, failure)
+    const fetch = this.#fetches.get(key)
+    const remaining = fetch && withdrawUnconfirmed(fetch, failure)
+    if (remaining === undefined) this.#fetches.delete(key)
+    else this.#fetches.set(key, remaining)
   }
 
   #addRejection(rejection: RejectedRequestSummary): void {

@@ -41,9 +41,10 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
   const [fetches, lists] = [history.fetches.filter(isBy(name)), new Set(history.lists.filter(isBy(name)))]
   const rows = sortActivityByLatestRequest([...fetches, ...lists])
   if (rows.length === 0) return false
-  const fetchesOf = Map.groupBy(fetches, toCallerAndItemKey)
+  const attemptsOf = Map.groupBy([...fetches, ...(history.failedDownloads ?? [])], toCallerAndItemKey)
   const isUnused = (row: CallerItemUsageSummary) =>
-    lists.has(row) && !fetchesOf.get(toCallerAndItemKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
+    lists.has(row) &&
+    !attemptsOf.get(toCallerAndItemKey(row))?.some(({ lastAt }) => lastAt >= row.lastAt - PRECISION_MS)
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },

@@ -14,8 +14,8 @@ test.each([
 ])('the history has the reason for "%s", without advice for the holder of a JWT', (error, message) => {
   const recorded: unknown[] = []
   const activity: Partial<ActivityRecorder> = { rejected: (request) => void recorded.push(request) }
-  const context: Partial<RequestLogContext> = { error, fields: {} }
+  const context: Partial<RequestLogContext> = { error, route: 'refused', fields: {} }
   const finished = { status: 401, incoming: { headers: {} } } as FinishedRequest
-  createRequestHistorySink(activity as ActivityRecorder, () => false).ended(context as RequestLogContext, finished)
+  createRequestHistorySink(activity as ActivityRecorder).ended(context as RequestLogContext, finished)
   expect(recorded).toMatchObject([{ message }])
 })
