@@ -14,7 +14,7 @@ const dateOrTime = z.union([z.iso.date(), z.iso.datetime({ offset: true })], {
 export const AuditQuery = paginationQuerySchema.extend({
   who: z.string().max(300).optional().describe('A part of the operator, identity, subject, source address or signer.'),
   action: z.string().max(64).optional().describe('The start of the action: `purge` also finds `purgeModule`.'),
-  target: z.string().max(512).optional().describe('A part of the target, or of one of the `versions`.'),
+  target: z.string().max(512).optional().describe('A part of the target, or of one of `versions` and `kept`.'),
   result: z.enum(AUDIT_RESULTS).optional(),
   since: dateOrTime.optional().describe('The earliest date or time. Dates are in UTC.'),
   until: dateOrTime.optional().describe('The latest date or time. A date includes that day.'),
@@ -39,6 +39,10 @@ export const AuditLogLine = z.object({
   versions: z.array(z.string()).optional(),
   /** How many had this effect, including those of further entries. Only the first entry with the effect has it. */
   versionCount: z.int().optional(),
+  /** The versions that a purge kept because they are pinned, if it had another effect too. */
+  kept: z.array(z.string()).optional(),
+  /** True if the operation ended without an error, but changed nothing. */
+  unchanged: z.boolean().optional(),
   /** From 2 on: this entry continues the one before it, with more versions or another effect. */
   part: z.int().optional(),
   /** How many items of an import or a job failed. */
@@ -92,11 +96,11 @@ export function listAuditLogCaveats(coverage: AuditCoverage, formatTime: (time: 
   const extent = since === null ? 'is empty' : `reaches back to ${formatTime(since)}`
   const dropped = mayHaveDropped ? '; entries may be missing, because it was rotated or reached its size limit' : ''
   return [
-    `the audit log ${extent}${dropped}`,
+    replica !== undefined &&
+      `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
+    `${replica === undefined ? 'the' : "this replica's"} audit log ${extent}${dropped}`,
     hasDamagedLines && 'damaged lines were skipped; check journals/audit.ndjson in the state directory',
     hasUnsearchedVersions &&
       'the entries of a large or interrupted operation name only some of its versions, so it may have included this target',
-    replica !== undefined &&
-      `this log covers only the replica ${replica}; the entries of all replicas are in the bucket, under audit/`,
   ].filter((line) => typeof line === 'string')
 }

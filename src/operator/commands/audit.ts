@@ -62,11 +62,18 @@ export function defineAuditCommand(command: Command): void {
 }
 
 function formatTarget(line: AuditLogLine): string {
-  const { target, options = {}, effect, failures, sha256, signer, bans = [] } = line
+  const { target, options = {}, effect, kept, part, unchanged, failures, sha256, signer, bans = [] } = line
   const flags = ['accept', 'forget', 'force'].filter((name) => options[name] && !target.endsWith(` ${name}`))
   const versions = line.versions && `(${effect ? `${effect}: ` : ''}${truncateAuditVersions(line, 3).join(', ')})`
   const subject = [target, ...flags.map((name) => `with ${name}`), versions].filter(Boolean).join(' ')
-  const details = [failures && `${failures} failed`, sha256 && `SHA-256 ${sha256}`, signer && `signed by ${signer}`]
+  const details = [
+    part && 'continued',
+    kept && `kept by a pin: ${listFirst(kept, 3)}`,
+    unchanged && 'nothing changed',
+    failures && `${failures} failed`,
+    sha256 && `SHA-256 ${sha256}`,
+    signer && `signed by ${signer}`,
+  ]
   return [subject, ...details, listFirst(bans, 3)].filter(Boolean).join(', ')
 }
 

@@ -9,7 +9,7 @@ import { toErrorResponse } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { ADMIN_API_BASE_PATH } from './admin-request-listener.ts'
-import { createAuditMiddleware } from './audit-middleware.ts'
+import { createAuditMiddleware, redactPasswordInNamePrefix } from './audit-middleware.ts'
 import { createAuditRoutes } from './audit-routes.ts'
 import { createPurgeAndRefreshRoutes } from './change-routes.ts'
 import { createInventoryRoutes } from './inventory-routes.ts'
@@ -33,6 +33,8 @@ import { createWarmRoutes } from './warm-routes.ts'
 const PUBLISH_PATH = `${ADMIN_API_BASE_PATH}/publish`
 /** It changes nothing, and is a POST only because it needs a body. */
 const INCREMENTAL_EXPORT_PATH = `${ADMIN_API_BASE_PATH}/export/incremental`
+/** The address of a provider or of a module, and then any version and platform. */
+const ITEM_PATH = /^(?:packages\/([^/]+(?:\/[^/]+){2})|modules\/([^/]+(?:\/[^/]+){3}))(\/.*)?$/
 
 /** A command may read before it changes something, so naming only the role read would be poor advice for these. */
 const NARROW_ROLES: Readonly<Partial<Record<AdminOperator['role'], string>>> = {
@@ -61,7 +63,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminHonoEnv> 
   const audited = createAuditMiddleware(parts.audit, ({ req, var: { route } }) => {
     const action = findAction(req.method, route)
     const needsEntry = isChange(req) || action?.startsWith('export')
-    return { action: needsEntry ? action : undefined, target: req.path.slice(ADMIN_API_BASE_PATH.length + 1) }
+    return { action: needsEntry ? action : undefined, target: needsEntry ? describeRequestTarget(req) : '' }
   })
   app.use(recordRoute, awaitDeferredResponse, audited, enforceRole(findAction))
   app.use(except([`${ADMIN_API_BASE_PATH}/import`, PUBLISH_PATH], limitRequestBodies()))
@@ -107,6 +109,16 @@ export function listAdminRoutes(app: OpenAPIHono<AdminHonoEnv>): readonly string
 
 function isChange({ method, path }: Pick<HonoRequest, 'method' | 'path'>): boolean {
   return method !== 'GET' && method !== 'HEAD' && path !== INCREMENTAL_EXPORT_PATH
+}
+
+/** The target of a request that is rejected before its route has named one: the item in its URL, or else its path. */
+function describeRequestTarget(request: HonoRequest): string {
+  const path = request.path.slice(ADMIN_API_BASE_PATH.length + 1)
+  const [, provider, module, rest = ''] = ITEM_PATH.exec(path) ?? []
+  const inPath = provider ?? module
+  if (inPath !== undefined) return redactPasswordInNamePrefix(inPath + rest.replaceAll('/', ' '))
+  const { address, version } = request.query()
+  return address ? redactPasswordInNamePrefix([address, version].filter(Boolean).join(' ')) : path
 }
 
 function getRequiredRole(request: Pick<HonoRequest, 'method' | 'path'>): 'publish' | 'write' | 'read' {

@@ -2,6 +2,7 @@ import type { RequestListener } from 'node:http'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../../terraform/protocol/diagnostic-request.ts'
 import {
   createRequestListener,
   findMaliciousRequestTargetError,
@@ -40,13 +41,16 @@ export function createAdminRequestListener(
       const caller = await operators.authenticate(incoming)
       if ('name' in caller && caller.name) fields.operator = caller.name
       if (!('refusal' in caller)) return findMaliciousRequestTargetError(withoutImportQuery(incoming.url ?? ''))
+      const error = createUnauthorizedError(incoming.url ?? '', caller)
+      // `doctor` checks that a token is required. It tries none, so that is no attempt to get in.
+      if (caller.refusal === 'missing' && incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()]) return error
       observer.tokenRejected(caller.refusal)
       void audit.recordUnauthorized({
         client: getAuditClientAddress(incoming),
         requestId,
         ...('error' in caller && caller.name && { who: caller.name }),
       })
-      return createUnauthorizedError(incoming.url ?? '', caller)
+      return error
     },
   })
 }

@@ -13,9 +13,11 @@ type AuditFilters = Omit<AuditQuery, 'cursor' | 'limit'>
 type SearchParts = { readonly audit: AuditLog; readonly replica: string | undefined }
 type Search = AuditFilters & PaginationOptions
 type PositionedLine = { readonly line: AuditLogLine; readonly position: number }
+/** `previous` is the cursor of the page before. It is empty if that is the first page, and undefined if this is. */
+type PageContext = { readonly previous: string | undefined; readonly coverage: AuditCoverage }
 /** `found` has the entries of a page, and one more if there is a next page. */
-type SearchResult = { readonly found: PositionedLine[]; readonly coverage: AuditCoverage }
-type Bookmark = { readonly audit: AuditLog; readonly position: number; readonly coverage: AuditCoverage }
+type SearchResult = PageContext & { readonly found: PositionedLine[] }
+type Bookmark = PageContext & { readonly audit: AuditLog; readonly position: number }
 
 /** Where the latest searches stopped, by filters and cursor. Otherwise each page would read the whole log. */
 const bookmarks = new LRUCache<string, Bookmark>({ max: 100, ttl: 30_000, ttlAutopurge: true })
@@ -28,25 +30,25 @@ const bookmarks = new LRUCache<string, Bookmark>({ max: 100, ttl: 30_000, ttlAut
 export async function searchAuditLog(
   parts: SearchParts,
   search: Search,
-): Promise<CursorPage<AuditLogLine> & { readonly coverage: AuditCoverage }> {
+): Promise<CursorPage<AuditLogLine> & PageContext> {
   const { audit } = parts
   const { after, limit, ...filters } = search
   const keyOf = (cursor?: string) => JSON.stringify([filters, cursor])
   const bookmark = bookmarks.get(keyOf(after))
   bookmarks.delete(keyOf(after))
   const resumed = bookmark?.audit === audit ? await resumeSearch(bookmark, search) : undefined
-  const { found, coverage } = resumed ?? (await searchWholeLog(parts, search))
+  const { found, previous, coverage } = resumed ?? (await searchWholeLog(parts, search))
   const items = found.slice(0, limit).map(({ line }) => line)
   const last = found[limit - 1]
-  if (last === undefined || found.length <= limit) return { items, next: undefined, coverage }
+  if (last === undefined || found.length <= limit) return { items, next: undefined, previous, coverage }
   const next = toCursorKey(last.line)
-  bookmarks.set(keyOf(next), { audit, position: last.position, coverage })
-  return { items, next, coverage }
+  bookmarks.set(keyOf(next), { audit, position: last.position, previous: after ?? '', coverage })
+  return { items, next, previous, coverage }
 }
 
 /** Reads only as far as the page needs. Undefined if a trim or log rotation has moved the cursor's entry. */
 async function resumeSearch(
-  { audit, position, coverage }: Bookmark,
+  { audit, position, ...context }: Bookmark,
   { after, limit, ...filters }: Search,
 ): Promise<SearchResult | undefined> {
   const matches = createFilter(filters)
@@ -58,7 +60,7 @@ async function resumeSearch(
     } else if (matches(each.line)) found.push(each)
     if (found.length > limit) break
   }
-  return found && { found, coverage }
+  return found && { found, ...context }
 }
 
 /** The coverage depends on every entry, but only those of the page stay in memory. */
@@ -70,6 +72,8 @@ async function searchWholeLog(
   const matchesButForTarget = createFilter({ ...filters, target: undefined })
   /** Undefined until the cursor's entry. */
   let found: PositionedLine[] | undefined = after === undefined ? [] : undefined
+  /** The last matches before the cursor's entry, which is the last of the previous page. */
+  const before: AuditLogLine[] = []
   let since: string | null = null
   let hasDamagedLines = false
   let hasUnsearchedVersions = false
@@ -81,7 +85,9 @@ async function searchWholeLog(
   for await (const { line, position } of readLines(audit, undefined, onDamage)) {
     const isMatch = matches(line)
     if (toCursorKey(line) === after) found = []
+    else if (isMatch && found === undefined) before.push(line)
     else if (isMatch && found !== undefined && found.length <= limit) found.push({ line, position })
+    if (before.length > limit) before.shift()
     since = line.at
     named += line.versions?.length ?? 0
     // Older releases wrote no further entries, and a trim drops some.
@@ -89,15 +95,22 @@ async function searchWholeLog(
     if (isIncomplete && !isMatch && matchesButForTarget(line)) hasUnsearchedVersions = true
     if (line.versionCount !== undefined) named = 0
   }
-  if (found === undefined) {
-    const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
-    throw createInvalidRequestError([
-      `cursor: its entry was dropped from the audit log${cause}; start again at the first page`,
-    ])
-  }
+  if (found === undefined) throw unknownCursorError(replica)
   const caveats = { ...(hasUnsearchedVersions && { hasUnsearchedVersions }), ...(replica && { replica }) }
   const mayHaveDropped = await audit.mayHaveDropped()
-  return { found, coverage: { since, mayHaveDropped, hasDamagedLines, ...caveats } }
+  const previous = after && toPreviousCursor(before.at(-limit))
+  return { found, previous, coverage: { since, mayHaveDropped, hasDamagedLines, ...caveats } }
+}
+
+function toPreviousCursor(lineBeforePage: AuditLogLine | undefined): string {
+  return lineBeforePage === undefined ? '' : toCursorKey(lineBeforePage)
+}
+
+function unknownCursorError(replica: string | undefined): Error {
+  const cause = replica === undefined ? '' : `, or belongs to another replica than ${replica}`
+  return createInvalidRequestError([
+    `cursor: its entry was dropped from the audit log${cause}; start again at the first page`,
+  ])
 }
 
 /** Newest first. */
@@ -143,9 +156,11 @@ function createTargetFilter(text: string): (line: AuditLogLine) => boolean {
   )
   const version = stripPlatformFromName(name)
   const [address = ''] = name.split(' ')
-  return ({ target, versions = [] }) =>
+  return ({ target, versions = [], kept = [] }) =>
     [replaceVersionAtSignWithSpace(text), name].some((part) => fold(target).includes(part)) ||
-    versions.map(fold).some((each) => each.includes(version) || (!each.includes(' ') && each.endsWith(address)))
+    [...versions, ...kept]
+      .map(fold)
+      .some((each) => each.includes(version) || (!each.includes(' ') && each.endsWith(address)))
 }
 
 function fold(text?: string | null): string {

@@ -16,6 +16,7 @@ import {
 } from '../../admin-api/transfer.ts'
 import { MirrorError, toError } from '../../base/errors.ts'
 import { toOneLine } from '../../base/one-line.ts'
+import { pluralize } from '../../base/plural.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import { AUDIT_INTERRUPTED } from '../operations/audit/audit-log.ts'
@@ -98,7 +99,9 @@ const importing = defineAdminRoute({
 })
 
 /** Transfers between mirrors: `/export`, `/import`. */
-export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' | 'import'>): OpenAPIHono<AdminHonoEnv> {
+export function createExportImportRoutes(
+  parts: Pick<AdminOperations, 'export' | 'import' | 'replica'>,
+): OpenAPIHono<AdminHonoEnv> {
   const routes = createEmptyAdminRouter()
   const sendExport = async (
     context: Context<AdminHonoEnv>,
@@ -107,7 +110,9 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     const { raw } = context.req
     const { change } = context.var
     const selection = { ...filters, pins: typeof pins === 'string' ? [pins] : pins }
-    const { scope, layout, after } = selection
+    const { layout, after } = selection
+    // The command always sends a scope, which means nothing at a single mirror.
+    const scope = parts.replica === undefined ? undefined : selection.scope
     const prefix = redactPasswordInNamePrefix(selection.prefix)
     await change.begin(change.target, {
       prefix,
@@ -124,7 +129,8 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
     )
     const url = new URL(raw.url)
     if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
-    change.target = `${prepared.items} items${url.search.replace('?', TARGET_WORDS.query)}`
+    if (scope === undefined && selection.scope !== undefined) url.searchParams.delete('scope')
+    change.target = `${pluralize(prepared.items, 'item')}${url.search.replace('?', TARGET_WORDS.query)}`
     const failure = strict === 'true' ? findExportFailure(prepared, selection) : undefined
     if (failure !== undefined) throw failure
     change.note('exported', prepared.names)
@@ -157,7 +163,7 @@ export function createExportImportRoutes(parts: Pick<AdminOperations, 'export' |
       signature: signature === undefined ? undefined : Buffer.from(signature),
       audit: change,
     })
-    change.target = `${result.items.length} items`
+    change.target = pluralize(result.items.length, 'item')
     const failure = findImportFailure(result, { strict: strict === 'true' })
     if (failure === undefined) return context.json({ ...result, next: null }, 200)
     // The status alone would make the entry say that the import was refused, although it has changed the cache.

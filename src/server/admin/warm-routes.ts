@@ -19,6 +19,7 @@ import {
   WarmStartedResponse,
 } from '../../admin-api/warm.ts'
 import { MirrorError } from '../../base/errors.ts'
+import { pluralize } from '../../base/plural.ts'
 import { getRequestLogContext } from '../http/requests/request-log-context.ts'
 import { toErrorResponseBody } from '../http/responses/error-response.ts'
 import type { AuditLog } from '../operations/audit/audit-log.ts'
@@ -189,12 +190,12 @@ function warnIfEmpty(items: number): { warnings?: string[] } {
 
 /** Undefined if the request is empty. */
 function describeWarm({ providers, modules, lockFiles, configuration }: WarmRequest): string | undefined {
-  const counts = {
-    providers: providers.length,
-    modules: modules.length,
-    'lock files': lockFiles.length,
-    'files of a configuration': Object.keys(configuration).length,
-  }
-  const parts = Object.entries(counts).flatMap(([name, count]) => (count === 0 ? [] : [`${count} ${name}`]))
+  const files = Object.keys(configuration).length
+  const parts = [
+    providers.length > 0 && pluralize(providers.length, 'provider'),
+    modules.length > 0 && pluralize(modules.length, 'module'),
+    lockFiles.length > 0 && pluralize(lockFiles.length, 'lock file'),
+    files > 0 && `${pluralize(files, 'file')} of a configuration`,
+  ].filter(Boolean)
   return parts.join(', ') || undefined
 }

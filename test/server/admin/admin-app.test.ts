@@ -120,7 +120,7 @@ describe('admin token authentication', () => {
     expect(output.includes('UNAUTHORIZED')).toBe(true)
   })
 
-  test('logs and counts every denied request, but writes only one audit line a minute', async () => {
+  test('logs and counts every denied request, and repeated ones share an audit line', async () => {
     await using other = await startAdminTestServer()
     for (let each = 0; each < 5; each++) await other.request('/jobs', { token: 'wrong' })
     await other.request('/jobs', { token: null })
@@ -131,6 +131,7 @@ describe('admin token authentication', () => {
     expect(other.logText.match(/UNAUTHORIZED/g)).toHaveLength(6)
     expect(await other.audit()).toMatchObject([
       { who: null, client: '127.0.0.1', action: 'authenticate', result: 'refused', code: 'UNAUTHORIZED', attempts: 1 },
+      { action: 'authenticate', attempts: 5 },
     ])
   })
 })
@@ -371,7 +372,7 @@ describe('the audit log', () => {
     await other.request('/nowhere', { method: 'DELETE' })
     const lines = await other.audit()
     expect(lines.map(({ action, target, result, code }) => [action, target, result, code].join(' | '))).toEqual([
-      `warm | 1 modules, 1 lock files: job ${SAMPLE_JOB_ID} | done | `,
+      `warm | 1 module, 1 lock file: job ${SAMPLE_JOB_ID} | done | `,
       'cancelJob | other | refused | ITEM_NOT_FOUND',
       'verify | everything | failed | STORAGE_FULL',
       'verify | verify | refused | REQUEST_INVALID',

@@ -59,7 +59,7 @@ test('the warm role is denied every route but those for warming, jobs and pin se
 
 test('the audit log records who exported what', async () => {
   await server.request('/export?pins=production', { token: 'secret-of-bob' })
-  const target = expect.stringMatching(/^\d+ items with pins=production$/)
+  const target = expect.stringMatching(/^\d+ items? with pins=production$/)
   expect(await server.audit()).toMatchObject([{ who: 'bob', action: 'export', target, result: 'done' }])
 })
 

@@ -16,10 +16,11 @@ import {
   readPageCursor,
   renderBreakableName,
   renderEmptyState,
-  renderForwardOnlyPager,
   renderHtmlTable,
   renderPageHeading,
+  renderPager,
   renderStatusBadge,
+  updateQueryString,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDate, formatTimeOfDay } from '../format.ts'
 import { renderAuditSentence } from './audit-sentence.ts'
@@ -54,10 +55,15 @@ export async function renderAuditPage(context: ConsolePageContext): Promise<Rend
     )
     if (!filters.success) throw zodIssuesToRequestError('query', filters.error.issues)
     const query = { ...filters.data, ...readPageCursor(url), limit: CATALOG_PAGE_SIZE }
-    const { items, next, coverage } = await searchAuditLog({ audit, replica: operations.replica }, query)
+    const { items, next, previous, coverage } = await searchAuditLog({ audit, replica: operations.replica }, query)
     const lines = listAuditLogCaveats(coverage, (time) => `${formatDate(time)} ${formatTimeOfDay(time)}`)
-    return html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>
-${items.length === 0 ? renderEmptyState('No entry matches', false) : entryTable(context, items)}${renderForwardOnlyPager(url, next)}`
+    const note = html`<p class="note">${lines.map(formatAsSentence).join(' ')}</p>`
+    const none = coverage.replica === undefined ? 'No entry matches' : 'No entry of this replica matches'
+    const table = items.length === 0 ? renderEmptyState(none, false) : entryTable(context, items)
+    if (next === undefined && previous === undefined) return html`${note}${table}`
+    const newest = previous !== undefined && html`<a href="${updateQueryString(url, {})}">Back to the first page</a>`
+    return html`${note}<p><a href="#pages">Skip to the page links</a></p>
+${table}<div id="pages" tabindex="-1">${renderPager(url, newest, { next, previous })}</div>`
   })
   const field = (label: string, name: string, type: 'search' | 'date', placeholder?: string) =>
     html`<label>${label}<input type="${type}" name="${name}" value="${getParam(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`
@@ -90,16 +96,16 @@ function whoCell({ who, identity, subject, client }: AuditLogLine): HtmlContent 
 }
 
 function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
-  const { action, requestId, part, signer, sha256, bans, versions, versionCount = versions?.length } = line
-  const names = truncateAuditVersions(line).map(
-    (name) => html`<div><small>${renderItemLink(context, name)}</small></div>`,
-  )
+  const { action, requestId, part, signer, sha256, bans, kept, versions, versionCount = versions?.length } = line
+  const renderName = (name: string) => html`<div><small>${renderItemLink(context, name)}</small></div>`
+  const names = truncateAuditVersions(line).map(renderName)
   const effect = line.effect && (EFFECTS[line.effect] ?? line.effect)
   const signature = signer && html`<small>signed by ${signer}</small>`
   const checksum = sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`
   return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signature} ${checksum}
 ${bans?.map((ban) => html`<div><small>${ban}</small></div>`)}
 ${versionCount && versionList(versionCount, effect, names)}
+${kept && versionList(kept.length, EFFECTS.kept, kept.map(renderName))}
 <small>action ${action}, request <code>${requestId}</code></small>`
 }
 

@@ -64,12 +64,16 @@ export function renderAuditSentence(context: ConsolePageContext, line: AuditLogL
   })
   const verb = chooseVerb(line, subject, job)
   const object = renderObject(context, line, subject)
-  return html`${verb}${object && html` ${object}`}${phrases}${job && html` (${renderJob(job)})`}`
+  return html`${verb}${object && html` ${object}`}${phrases}${line.unchanged && ', which changed nothing'}${job && html` (${renderJob(job)})`}`
 }
 
-function chooseVerb({ action, result, effect }: AuditLogLine, subject: string, job: string | undefined): string {
+function chooseVerb(line: AuditLogLine, subject: string, job: string | undefined): string {
+  const { action, result, code, effect, part, unchanged } = line
+  if (action === 'authenticate' && code === 'ROLE_INSUFFICIENT')
+    return 'Tried to sign in without the role read or write'
   const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
-  if (result !== 'done' || effect === 'kept') return `Tried to ${tried}`
+  const keptEverything = effect === 'kept' && part === undefined
+  if (result !== 'done' || unchanged || keptEverything) return `Tried to ${tried}`
   const isPinSet = action === 'pin' && !subject.includes('/')
   if (!isPinSet) return done
   return job ? 'Asked to update' : 'Updated'

@@ -1,0 +1,44 @@
+import type { AuditLogLine } from '../../../admin-api/audit.ts'
+
+const INTERVAL_MS = 60_000
+const DENIAL = { action: 'authenticate', target: '', result: 'refused', code: 'UNAUTHORIZED' } as const
+
+export type UnauthorizedAttempt = Pick<AuditLogLine, 'client' | 'requestId'> & { readonly who?: string }
+type Entry = Omit<AuditLogLine, 'at'>
+
+/**
+ * Keeps callers without a token from flooding the audit log. An attempt is written at once, and those of the next
+ * minute share one entry, with the address and request ID of the last.
+ */
+export class UnauthorizedAttemptCounter {
+  readonly #now: () => number
+  readonly #write: (entry: Entry) => void
+  #writtenAt = Number.NEGATIVE_INFINITY
+  #unwritten: Entry | undefined
+  #timer: NodeJS.Timeout | undefined
+
+  constructor(now: () => number, write: (entry: Entry) => void) {
+    this.#now = now
+    this.#write = write
+  }
+
+  add({ who, ...request }: UnauthorizedAttempt): void {
+    const before = this.#unwritten
+    const isOneCaller = before === undefined || before.who === who
+    const attempts = (before?.attempts ?? 0) + 1
+    this.#unwritten = { who: isOneCaller ? (who ?? null) : null, ...DENIAL, ...request, attempts }
+    const sinceMs = this.#now() - this.#writtenAt
+    // A negative value means that the clock was set back.
+    if (sinceMs < 0 || sinceMs >= INTERVAL_MS) this.flush()
+    else this.#timer ??= setTimeout(() => this.flush(), INTERVAL_MS - sinceMs).unref()
+  }
+
+  /** Writes the attempts that have no entry yet. */
+  flush(): void {
+    if (this.#unwritten === undefined) return
+    this.#write(this.#unwritten)
+    clearTimeout(this.#timer)
+    this.#writtenAt = this.#now()
+    this.#unwritten = this.#timer = undefined
+  }
+}
