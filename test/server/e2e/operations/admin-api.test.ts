@@ -113,7 +113,7 @@ describe('admin API operations', () => {
     expect(text).toMatch(/event: job\ndata: .*"state":"done".*\n\n$/)
     expect((await requestAdmin(mirror, `/jobs/${json.id}`)).json.items).toMatchObject([{ outcome: 'done' }])
     const audit = await readFile(join(mirror.dataDir, 'state', 'journals', 'audit.ndjson'), 'utf8')
-    expect(audit).toContain(`"action":"warm","target":"1 providers: job ${json.id}","result":"done"`)
+    expect(audit).toContain(`"action":"warm","target":"1 provider: job ${json.id}","result":"done"`)
   })
 
   test('purge keeps pinned items until their pin set is deleted', async () => {
