@@ -126,7 +126,7 @@ export const PinSet = z.object({
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
   bytes: adminApiByteCountSchema,
-  /** Only in a fleet: the replica whose disk those two figures describe. The bucket has the other items. */
+  /** Only in a fleet whose bucket could not be listed in time: the replica whose disk those two figures describe. */
   replica: z.string().optional(),
 })
 export type PinSet = z.infer<typeof PinSet>

@@ -5,7 +5,7 @@ import { printNotice } from '../command-line/terminal/output.ts'
 
 const MAX_DROPPED = 3
 
-/** A replica may have none of a set's items on its disk, although the pin has worked. */
+/** While a fleet's bucket cannot be listed, the totals are those of one replica. */
 export function formatPinnedTotals({ held, bytes, replica }: PinSet): string {
   const scope = replica === undefined ? '' : ` at the replica ${replica}, not counting the bucket`
   return `${held} cached, ${prettyBytes(bytes)}${scope}`

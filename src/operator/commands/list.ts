@@ -19,6 +19,7 @@ import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { AdminClient, AdminListPage } from '../api/client.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
 import { pageCachedAndInHouseItems, toItemJsonRow } from '../cached-items.ts'
+import { withFleetUsage } from '../fleet-usage.ts'
 import { printPaginatedList } from '../paginated-list.ts'
 import { createFleetCliOption, type FleetCliOption, getFleetScopeParam } from './fleet-option.ts'
 
@@ -128,10 +129,14 @@ async function list(command: Command, text: string | undefined, options: Options
   const cached = cursor === undefined ? 'is cached' : 'follows this cursor; omit --cursor to start at the first page'
   if (options.repositories) {
     const pages = client.pages({ path: ['repositories'], query, schema: CachedRepositoryPage })
-    await printPaginatedList(pages, { ...paging, columns: repositoryColumns, empty: `no such repository ${cached}` })
+    await printPaginatedList(withFleetUsage(pages, options), {
+      ...paging,
+      columns: repositoryColumns,
+      empty: `no such repository ${cached}`,
+    })
   } else if (modules) {
     const pages = pageCachedAndInHouseItems(client, { path: ['modules'], query, schema: CachedModulePage })
-    await printPaginatedList(mentionUnreadModules(pages), {
+    await printPaginatedList(mentionUnreadModules(withFleetUsage(pages, options)), {
       ...paging,
       columns: moduleColumns,
       toJson: toItemJsonRow,
@@ -139,7 +144,7 @@ async function list(command: Command, text: string | undefined, options: Options
     })
   } else {
     const pages = pageCachedAndInHouseItems(client, { path: ['packages'], query, schema: CachedPackagePage })
-    await printPaginatedList(pages, {
+    await printPaginatedList(withFleetUsage(pages, options), {
       ...paging,
       columns: packageColumns,
       toJson: toItemJsonRow,

@@ -76,7 +76,8 @@ async function setPins(
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}`))
   warnIfOnlyAdded(set)
   printDroppedPins(set)
-  if (set.held === 0) printNotice('none of these items is cached yet; they are protected once they are cached')
+  if (set.held === 0 && set.replica === undefined)
+    printNotice('none of these items is cached yet; they are protected once they are cached')
   if (set.held < body.items.length) await suggestRepository(client, ...body.items)
 }
 
@@ -110,6 +111,9 @@ function defineList(command: Command): void {
       const damaged = all.at(-1)?.damaged ?? []
       const empty = damaged.length === 0 ? 'nothing is pinned' : 'there is no intact pin set'
       await printPaginatedList(all, { json, all: true, columns, empty })
+      const { replica } = all.flatMap(({ items }) => items).find((set) => set.replica !== undefined) ?? {}
+      if (replica !== undefined)
+        printNotice(`the bucket could not be listed, so counts and sizes cover only the replica ${replica}`)
       for (const name of damaged) printNotice(`warning: ${describeDamagedPinSet(name)}`)
     },
   )

@@ -7,7 +7,8 @@ import { formatTerminalLabeledValues, type TerminalLabeledValue } from '../../co
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
-import { listMatchingCachedItems, nothingCachedError, toItemJsonRow } from '../cached-items.ts'
+import { listMatchingCachedItems, notAtReplicaError, toItemJsonRow } from '../cached-items.ts'
+import { applyFleetUsage, printUsageScope } from '../fleet-usage.ts'
 import { formatItemArgument, parseItemArgument } from '../item-argument.ts'
 import {
   checkRepositoryArgument,
@@ -44,18 +45,24 @@ async function show(
   if (repository !== undefined) return await showRepository(command, repository, options)
   const item = parseItemArgument(args)
   const client = await createAdminClient(command, options)
-  const { items, replica } = await listMatchingCachedItems(client, item, {
+  const found = await listMatchingCachedItems(client, item, {
     scope: getFleetScopeParam(options),
     published: true,
     details: options.json,
   })
+  const { items, replica } = found
   if (items.length === 0) {
     await suggestRepository(client, formatItemArgument(item))
-    if (replica !== undefined) throw nothingCachedError(item, replica)
+    if (replica !== undefined) throw notAtReplicaError(formatItemArgument(item), replica)
     throw new CommandError(`nothing is cached for ${formatItemArgument(item)}; terramirror explain has the details`)
   }
+  printUsageScope(found, options)
   if (options.json) return printJson({ items: items.map(toItemJsonRow), next: null })
-  await print(items.flatMap((each) => ['', ...formatItem(each)]).slice(1))
+  await print(
+    applyFleetUsage(found)
+      .flatMap((each) => ['', ...formatItem(each)])
+      .slice(1),
+  )
 }
 
 async function showRepository(
@@ -65,9 +72,14 @@ async function showRepository(
 ): Promise<void> {
   const client = await createAdminClient(command, options)
   await checkRepositoryArgument(client, command.args)
-  const cached = await findCachedRepository(client, name, getFleetScopeParam(options))
-  if (cached === undefined) throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
-  await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
+  const found = await findCachedRepository(client, name, getFleetScopeParam(options))
+  const { items, replica } = found
+  if (items.length === 0) {
+    if (replica !== undefined) throw notAtReplicaError(name, replica)
+    throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
+  }
+  printUsageScope(found, options)
+  await (options.json ? printJson({ items, next: null }) : print(applyFleetUsage(found).flatMap(formatRepository)))
 }
 
 function formatRepository(repository: CachedRepository): string[] {

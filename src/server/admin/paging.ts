@@ -1,5 +1,6 @@
 import type { DeepReadonly } from '../../admin-api/common.ts'
 import type { CursorPage } from '../cache/cursor-page.ts'
+import type { BucketInventoryPage } from '../operations/list/cached-item-lister.ts'
 import type { PaginationOptions } from './operations.ts'
 import { asMutable } from './route.ts'
 
@@ -15,8 +16,8 @@ export function toPaginationOptions({ cursor, limit }: PageQuery): PaginationOpt
 }
 
 /** Like `toPaginatedResponse`, for a page of the bucket's contents. */
-export function toFleetInventoryPageResponse<Item>(page: CursorPage<Item> & { readonly indexedAt: string }) {
-  return { ...toPaginatedResponse<Item>(page as CursorPage<DeepReadonly<Item>>), indexedAt: page.indexedAt }
+export function toFleetInventoryPageResponse<Item>({ indexedAt, usageLagSeconds, ...page }: BucketInventoryPage<Item>) {
+  return { ...toPaginatedResponse<Item>(page as CursorPage<DeepReadonly<Item>>), indexedAt, usageLagSeconds }
 }
 
 /** Builds the response body for a page, with the name to continue after encoded as a cursor. */

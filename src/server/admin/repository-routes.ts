@@ -51,10 +51,8 @@ export function createRepositoryRoutes({
       )
     const hosts = await repositories.listHosts()
     const page = await repositories.list(query)
-    return context.json(
-      { ...toPaginatedResponse<CachedRepository>(page), hosts, ...(replica !== undefined && { replica }) },
-      200,
-    )
+    const coverage = replica !== undefined && { replica, ...(await fleet?.readUsage(page.items)) }
+    return context.json({ ...toPaginatedResponse<CachedRepository>(page), hosts, ...coverage }, 200)
   })
   routes.openapi(purge, async (context) => {
     const { address: name, forget } = context.req.valid('query')

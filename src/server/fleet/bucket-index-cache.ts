@@ -1,6 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
+import { isMirrorError, type MirrorError } from '../../base/errors.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { BucketIndex, type BucketRecordSummarizersByKind } from './bucket-index.ts'
 import type { FleetParts } from './fleet-parts.ts'
@@ -21,6 +22,8 @@ export interface TimestampedBucketIndex {
 
 /** Decides when the index of the bucket is loaded, updated and dropped. It costs nothing until it is used. */
 export class BucketIndexCache {
+  /** Why the last attempt to update the index failed. Undefined if it succeeded. */
+  failure: MirrorError | undefined
   readonly #store: FleetStore
   readonly #summarizers: BucketRecordSummarizersByKind
   readonly #usage: SharedUsageTracker
@@ -44,6 +47,11 @@ export class BucketIndexCache {
     store.records.writeListeners.add((key, state) => this.#index?.applyIfNewer(key, state))
   }
 
+  /** Milliseconds since the last successful update began. Undefined before the first one. */
+  get ageMs(): number | undefined {
+    return this.#latest && this.#store.bucket.now() - this.#latest.indexedAt
+  }
+
   /**
    * For exports and deletions: includes everything that was written before the call.
    * @throws MirrorError `BUCKET_*`
@@ -54,10 +62,7 @@ export class BucketIndexCache {
       this.#index ??= new BucketIndex(this.#store, this.#summarizers)
       const [index, indexedAt] = [this.#index, bucket.now()]
       this.#triedAt = performance.now()
-      await retryPolicy.retryUntilOutageTimeout(async () => {
-        await index.update(this.#shutdown)
-        await this.#usage.load()
-      })
+      await retryPolicy.retryUntilOutageTimeout(() => this.#attemptUpdate(index))
       this.#triedAt = performance.now()
       this.#latest = { index, indexedAt }
       return this.#latest
@@ -90,8 +95,19 @@ export class BucketIndexCache {
     if (performance.now() < this.#keepUntil) return void (await this.current())
     await this.#serial.run('update', async () => {
       if (performance.now() - this.#triedAt < 2 * this.#store.scanEveryMs) return
-      this.#index = this.#latest = undefined
+      this.#index = this.#latest = this.failure = undefined
       this.#usage.unload()
     })
+  }
+
+  async #attemptUpdate(index: BucketIndex): Promise<void> {
+    try {
+      await index.update(this.#shutdown)
+      await this.#usage.load()
+      this.failure = undefined
+    } catch (error) {
+      if (isMirrorError(error)) this.failure = error
+      throw error
+    }
   }
 }

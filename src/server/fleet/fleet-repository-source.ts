@@ -156,8 +156,10 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
 
   async purge(address: RepositoryAddress, { forget }: { readonly forget: boolean }): Promise<number> {
     const { record, bundles } = await purgeSharedRepository(this.#parts.store, address, forget)
-    await this.#bundleRemover.delete(bundles)
-    return await this.#applyPurge(address, record)
+    await this.#bundleRemover.delete(bundles.keys())
+    const cloneBytes = await this.#applyPurge(address, record)
+    // Listings of the fleet show the size of the bundle, so every replica reports that.
+    return [...bundles.values()].at(-1) ?? cloneBytes
   }
 
   async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepositoryRecord> {

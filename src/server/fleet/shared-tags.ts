@@ -141,18 +141,18 @@ export class SharedGitTagStore {
 }
 
 /**
- * Makes all replicas delete their copies. Returns the digests of the `bundles`, which the caller deletes.
+ * Makes all replicas delete their copies. Returns the `bundles`, which the caller deletes, as sizes by digest.
  * @throws MirrorError `BUCKET_*`
  */
 export async function purgeSharedRepository(
   { records, changes }: FleetStore,
   address: RepositoryAddress,
   forget: boolean,
-): Promise<{ record: SharedRepositoryRecord; bundles: ReadonlySet<string> }> {
+): Promise<{ record: SharedRepositoryRecord; bundles: ReadonlyMap<string, number> }> {
   const purged = randomUUID()
-  const bundles = new Set<string>()
+  const bundles = new Map<string, number>()
   const change = ({ bundle, ...rest } = EMPTY_SHARED_REPOSITORY_RECORD): SharedRepositoryRecord => {
-    if (bundle !== undefined) bundles.add(bundle.digest)
+    if (bundle !== undefined) bundles.set(bundle.digest, bundle.size)
     return forget ? { ...EMPTY_SHARED_REPOSITORY_RECORD, purged, forgotten: purged } : { ...rest, purged }
   }
   const write = () =>

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { crc32 } from 'node:zlib'
 import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
+import { DAY_MS } from '../../base/time-units.ts'
 import type { ItemUsage, ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
@@ -29,22 +30,32 @@ type Uses = Map<string, { lastUsedAt: number; hits: number }>
 
 /** How all replicas together have used each item. Each replica adds its new uses in batches. Times are the bucket's. */
 export class SharedUsageTracker {
+  /** How often each replica calls `flush`. */
+  readonly reportEveryMs: number
   readonly #store: FleetStore
   readonly #local: Pick<ItemUsageTracker, 'of' | 'top'>
   readonly #serial = new KeyedMutex()
   /** These three maps are keyed by shard. `#batches` has the batches whose write is running or has failed. */
   readonly #unsent = new Map<string, Uses>()
   readonly #batches = new Map<string, { id: string; uses: Uses }>()
+  /** The shards with an unsent use of an item that other replicas may show as unused. */
+  readonly #urgent = new Set<string>()
   #loaded: Map<string, { etag?: string; since: number; uses: Uses }> | undefined
+  /** When the last complete `load` began. */
+  #loadedAt: number | undefined
 
   constructor(store: FleetStore, local: Pick<ItemUsageTracker, 'of' | 'top' | 'useListeners'>) {
+    this.reportEveryMs = store.scanEveryMs / 2
     this.#store = store
     this.#local = local
-    local.useListeners.add((name, hits) => {
-      const shard = shardOf(name)
+    local.useListeners.add((name, hits, before) => {
+      const [shard, now] = [shardOf(name), store.bucket.now()]
       const uses = this.#unsent.get(shard) ?? new Map()
       this.#unsent.set(shard, uses)
-      add(uses, name, { lastUsedAt: store.bucket.now(), hits })
+      add(uses, name, { lastUsedAt: now, hits })
+      const isFirstDownload = hits > 0 && before.hits === 0
+      const wasIdle = now - (before.lastUsedAt ?? now) > DAY_MS
+      if (isFirstDownload || wasIdle) this.#urgent.add(shard)
     })
     store.changes.follow(TOPIC, {
       changed: async () => store.retryPolicy.runInBackground('report usage to the bucket', this.flush()),
@@ -66,6 +77,11 @@ export class SharedUsageTracker {
     }
     const [shared, own] = [merged.get(name), this.#local.of(name)]
     return { lastUsedAt: shared?.lastUsedAt ?? own.lastUsedAt, hits: Math.max(shared?.hits ?? 0, own.hits) }
+  }
+
+  /** Milliseconds since the records were read. Infinite while they are not loaded. */
+  get ageMs(): number {
+    return performance.now() - (this.#loadedAt ?? Number.NEGATIVE_INFINITY)
   }
 
   /** When usage tracking began for an item. Undefined before `startTracking`. */
@@ -93,8 +109,16 @@ export class SharedUsageTracker {
    * @throws MirrorError `BUCKET_*`
    */
   async flush(): Promise<void> {
-    const shards = new Set([...this.#batches.keys(), ...this.#unsent.keys()])
-    await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
+    await this.#sendAll(new Set([...this.#batches.keys(), ...this.#unsent.keys()]))
+  }
+
+  /**
+   * Like `flush`, but only for an item's first download at this replica, and its first use after a day. Operators purge
+   * what looks unused, so those cannot wait for the regular report.
+   * @throws MirrorError `BUCKET_*`
+   */
+  async flushUrgent(): Promise<void> {
+    await this.#sendAll(this.#urgent)
   }
 
   /**
@@ -124,31 +148,42 @@ export class SharedUsageTracker {
    */
   async load(): Promise<void> {
     const { records } = this.#store
+    const startedAt = performance.now()
     this.#loaded ??= new Map()
+    const loaded = this.#loaded
     const etags = new Map((await records.list(['usage'])).map(({ key, etag }) => [key[1] ?? '', etag]))
-    for (const shard of this.#loaded.keys()) if (!etags.has(shard)) this.#loaded.delete(shard)
+    for (const shard of loaded.keys()) if (!etags.has(shard)) loaded.delete(shard)
     for (const [shard, etag] of etags) {
       if (this.#loaded?.get(shard)?.etag === etag) continue
       const read = async () =>
         this.#cacheShard(shard, await records.read(['usage', shard], Shard).catch(skipInvalidBucketRecord), etag)
       await this.#serial.run(shard, read)
     }
+    if (this.#loaded === loaded) this.#loadedAt = startedAt
   }
 
   /** Frees what `load` has read. */
   unload(): void {
-    this.#loaded = undefined
+    this.#loaded = this.#loadedAt = undefined
+  }
+
+  async #sendAll(shards: Iterable<string>): Promise<void> {
+    await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
   }
 
   async #send(shard: string): Promise<void> {
     const failed = this.#batches.get(shard)
     if (failed !== undefined) await this.#write(shard, failed)
+    const wasUrgent = this.#urgent.delete(shard)
     const uses = this.#unsent.get(shard)
     if (uses === undefined) return
     const batch = { id: randomUUID(), uses }
     this.#unsent.delete(shard)
     this.#batches.set(shard, batch)
-    await this.#write(shard, batch)
+    await this.#write(shard, batch).catch((error: unknown) => {
+      if (wasUrgent) this.#urgent.add(shard)
+      throw error
+    })
   }
 
   /** An invalid record is reset, which only delays eviction by age. */

@@ -128,7 +128,12 @@ function createCatalog(
     list: (kind, query, signal) => listing.list(kind, query, signal),
     useOf: (name) => usage.of(name),
     isPinned: (name) => pins.isPinned(name),
-    releaseTags: async (address) => (await repositories?.releaseTags(address)) ?? new Map(),
+    fleetLag: fleet && (() => fleet.inventory.lag()),
+    async releaseTags(address) {
+      const own = (await repositories?.releaseTags(address)) ?? new Map<string, string>()
+      // A replica that has never cloned the repository knows none of its tags.
+      return own.size === 0 && fleet !== undefined ? await fleet.inventory.readReleaseTags(address) : own
+    },
     listPublished: inHouse.listPublished,
     moduleDocs: createModuleDocsReader({
       moduleStore,

@@ -1,4 +1,6 @@
 import { hostname } from 'node:os'
+import type { PinSet } from '../../admin-api/changes.ts'
+import type { DeepReadonly } from '../../admin-api/common.ts'
 import { awaitUnlessAborted } from '../../base/concurrency/await-unless-aborted.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
@@ -10,10 +12,12 @@ import { ProviderArchiveBucketSync } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
 import { BucketCleanup, type BucketEvictionLimits } from '../fleet/bucket-cleanup.ts'
 import { BucketIndexCache } from '../fleet/bucket-index-cache.ts'
+import { type ExplainAtReplica, explainInFleet } from '../fleet/fleet-explanation.ts'
 import { FleetInventory } from '../fleet/fleet-inventory.ts'
 import { FleetBackgroundJobService } from '../fleet/fleet-job-service.ts'
 import { FleetModuleFetcher } from '../fleet/fleet-module-fetcher.ts'
 import type { FleetAdaptersByItemKind, FleetParts } from '../fleet/fleet-parts.ts'
+import { countPinnedInFleet, type FleetPinTotalsParts } from '../fleet/fleet-pin-totals.ts'
 import { FleetPurger } from '../fleet/fleet-purger.ts'
 import { FleetWideItemRefresher } from '../fleet/fleet-refresher.ts'
 import { FleetReleaseLookup } from '../fleet/fleet-release-lookup.ts'
@@ -38,6 +42,7 @@ import { FleetSignedProviderTracker } from '../fleet/signed-provider-tracker.ts'
 import { InHouseBucketReleaseRemover } from '../in-house/bucket-release-remover.ts'
 import type { ProviderReleaseCache } from '../mirror/providers/release-cache.ts'
 import type { ImportedBanStore } from '../operations/bans/imported-bans.ts'
+import type { OperationsByItemKind } from '../operations/kinds/kind.ts'
 import type { CachePurger } from '../operations/purge/purge.ts'
 import type { CachedItemRefresher } from '../operations/refresh/refresh.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
@@ -111,6 +116,7 @@ export function createFleetServices(
   const saveInBucket = (item: CachedItem) => saveItemInBucket(item, { store, kinds })
   pinnedCopies.addSource(() => infrastructure.evictor.listPinnedCopies(saveInBucket))
   infrastructure.space.ledger.setPinnedCopyEvictor(pinnedCopies)
+  const inventory = new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize })
   const replica = hostname()
   return {
     /** The name of this replica: that of its pod or machine. */
@@ -134,7 +140,11 @@ export function createFleetServices(
     pins: sharedPins,
     pinnedCopies,
     usage,
-    inventory: new FleetInventory({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
+    inventory,
+    explain: (local: OperationsByItemKind, explain: ExplainAtReplica) =>
+      explainInFleet({ inventory, kinds: local }, explain),
+    countPinned: (sets: readonly DeepReadonly<PinSet>[], listLocal: FleetPinTotalsParts['listLocal']) =>
+      countPinnedInFleet({ inventory, listLocal, pins }, sets),
     jobs: new FleetBackgroundJobService(store, { clientWork, observer: metrics.jobs, log }),
     copies: new BucketCacheRemover(operatorParts),
     shareRepositories: (local: Omit<FleetRepositorySyncStrategyParts, 'store' | 'records' | 'pins' | 'shutdown'>) =>
@@ -160,7 +170,8 @@ export function createFleetServices(
     follow() {
       store.repeat('read changes from the bucket', store.timing.syncEvery, () => store.changes.poll())
       store.repeat('compare pins with the bucket', store.scanEveryMs, () => sharedPins.changedAll())
-      store.repeat('report usage to the bucket', store.scanEveryMs / 2, () => usage.flush())
+      store.repeat('report usage to the bucket', usage.reportEveryMs, () => usage.flush())
+      store.repeat('report first uses to the bucket', store.timing.syncEvery, () => usage.flushUrgent())
       store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
       if (config.mode === 'sealed') {
         store.repeat(LIST_VERSIONS, RENEW_LISTS_MS, async () => {

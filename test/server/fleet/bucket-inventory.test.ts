@@ -62,6 +62,7 @@ describe('a replica that has nothing cached', () => {
       items: [expect.objectContaining({ ...row, hits: 2 })],
       next: null,
       indexedAt: expect.any(String),
+      usageLagSeconds: expect.any(Number),
     })
     expect((await expectAdminSuccess(empty, 'GET /modules?scope=fleet')).items).toEqual([
       { ...module, calls: null, lastUsedAt: expect.any(String) },
@@ -230,7 +231,7 @@ describe('bucket cleanup', () => {
     for (const version of generatePatchVersions(3))
       digests.push(await cacheWidgetInBucket(fleet, user, version, { archiveBytes: 100_000 }))
     await expectAdminSuccess(user, 'PUT /pins/base', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER} 1.0.0`] })
-    await advance(DAY, user)
+    await advance(DAY / 2, user)
     // The replica's next regular report of this use is not due before the eviction.
     await downloadWidgetProvider(user, '1.0.1')
     await advance(DAY, user)
@@ -247,7 +248,7 @@ describe('bucket cleanup', () => {
       hasAnnounced ||= request === 'PUT changes.json'
     }
     await fleet.start({ shared: { maxSize: '250kB' }, fault: awaitReport })
-    await expect.poll(readUsage).toContain(' 1.0.1 ')
+    await expect.poll(readUsage).toMatch(/ 1\.0\.1 linux_amd64",\d+,2\]/)
     reported.resolve()
     await expect.poll(() => fleet.objects('blobs/')).toEqual(digests.slice(0, 2).map(blobObjectName).sort())
     await expect

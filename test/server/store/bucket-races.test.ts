@@ -165,7 +165,7 @@ describe('git repositories', () => {
 
   async function purge({ forget = false, address = NET } = {}): Promise<void> {
     const { bundles } = await purgeSharedRepository(second, address, forget)
-    await new BucketGitBundleRemover(second, neverAbortedSignal).delete(bundles)
+    await new BucketGitBundleRemover(second, neverAbortedSignal).delete(bundles.keys())
   }
 
   test.each([

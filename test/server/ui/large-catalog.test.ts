@@ -54,8 +54,9 @@ test('a catalog page takes under 100 ms of CPU time with 100,000 cached packages
 
 test('the catalog caches policy results per address until a version reaches its minimum age', async () => {
   let [now, evaluations] = [0, 0]
-  const evaluateVersions = async (_: unknown, versions: string[]) => {
-    evaluations += 1
+  const evaluateVersions = async ({ address }: { address: { type: string } }, versions: string[]) => {
+    // The search for visible origins evaluates other addresses too.
+    if (address.type.startsWith('p12')) evaluations += 1
     return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
   }
   const viewer: CatalogPermissions = {
@@ -76,4 +77,39 @@ test('the catalog caches policy results per address until a version reaches its 
   expect([await rows(), await rows(), evaluations]).toEqual([[], [], 111])
   now = 1_000
   expect(await rows()).toHaveLength(50)
+})
+
+test('under a policy, the filter has every origin with a visible item, and none of the others', async () => {
+  const names = [
+    ...Array.from({ length: 320 }, (_, n) => `a.example/ns/p${n} 1.0.0 linux_amd64`).sort(),
+    'denied.example/ns/p 1.0.0 linux_amd64',
+    'late.example/ns/hidden 9.0.0 linux_amd64',
+    'late.example/ns/visible 1.0.0 linux_amd64',
+    'other-team.example/ns/p 1.0.0 linux_amd64',
+    'too-new.example/ns/p 9.0.0 linux_amd64',
+  ]
+  const mixed = new Catalog(
+    stubOf<CatalogParts>({
+      contents: async () => ({
+        items: names.map((name) => ({ name, kind: 'provider', size: 1, cachedAt: 1 })),
+        copies: [],
+      }),
+      listPublished: async () => ({ items: [], warnings: [] }),
+      now: Date.now,
+      useOf: () => ({ hits: 0 }),
+    }),
+  )
+  const viewer: CatalogPermissions = {
+    ...OPERATOR_CATALOG_PERMISSIONS,
+    allowsOrigin: (host) => host !== 'other-team.example',
+    filter: stubOf({
+      isEnforced: true,
+      allowsAddress: ({ address }: { address: { hostname: string } }) => address.hostname !== 'denied.example',
+      evaluateVersions: async () => new Map([['9.0.0', [{ enforced: true }]]]),
+    }),
+  }
+  for (const origin of ['', 'late.example']) {
+    const page = await mixed.list(viewer, { kind: 'provider', order: 'used', origin, q: '', cursor: '' })
+    expect(page).toMatchObject({ origins: ['a.example', 'late.example'] })
+  }
 })

@@ -48,8 +48,8 @@ const NEVER_USED: ItemUsage = { lastUsedAt: undefined, hits: 0 }
 export class ItemUsageTracker implements ItemUsageObserver {
   /** Called with each item that is not cached any more, before its use is forgotten. */
   readonly forgetListeners = new Set<(name: string) => void>()
-  /** Called with the arguments of each `touch`. */
-  readonly useListeners = new Set<(name: string, hits: number) => void>()
+  /** Called with the arguments of each `touch`, and the item's usage before it. */
+  readonly useListeners = new Set<(name: string, hits: number, before: ItemUsage) => void>()
   readonly #parts: ItemUsageTrackerParts
   readonly #entries = new Map<string, Entry>()
   readonly #changed = new Set<string>()
@@ -104,13 +104,13 @@ export class ItemUsageTracker implements ItemUsageObserver {
     const now = this.#parts.now()
     this.#clampFutureTimes(now)
     const entry = this.#entries.get(name)
+    for (const listener of this.useListeners) listener(name, hits, entry ?? NEVER_USED)
     if (entry === undefined) {
       this.#entries.set(name, { lastUsedAt: now, hits })
     } else {
       entry.lastUsedAt = now
       entry.hits += hits
     }
-    for (const listener of this.useListeners) listener(name, hits)
     this.#latest = now
     this.#changed.add(name)
     this.#scheduleFlush()

@@ -14,6 +14,7 @@ import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from '../code-block.
 import { type HtmlContent, paginateRows, renderBreakableName, renderPager, updateQueryString } from '../elements.ts'
 import { formatCountWithNoun, formatDate, formatRelativeTime, formatTimeOfDay } from '../format.ts'
 import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-page-context.ts'
+import { describeCatalogUsageLag } from './fleet-lag.ts'
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
 export function renderCatalogEntryHeader(
@@ -22,6 +23,7 @@ export function renderCatalogEntryHeader(
   parts: { kind: CatalogKind; facts: Readonly<Record<string, HtmlContent>>; snippet: CodeBlock; note: string },
 ): HtmlMarkup {
   const { kind, snippet, note } = parts
+  const lag = describeCatalogUsageLag(context.catalog)
   const facts = {
     ...parts.facts,
     Origin: cached.origin,
@@ -30,7 +32,7 @@ export function renderCatalogEntryHeader(
   return html`<div class="subject">
 <div><p class="up"><a href="${buildCatalogUrl(context, kind)}">${CATALOG_SECTIONS[kind].title}</a></p>
 <h1>${renderBreakableName(cached.path)}</h1>
-<dl class="facts">${Object.entries(facts).map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl></div>
+<dl class="facts">${Object.entries(facts).map(([name, value]) => html`<div><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>${lag && html`<p class="note">${lag}</p>`}</div>
 <div>${renderCodeBlock(snippet)}<p class="note">It comes from this mirror once <a href="${context.site.root}">your client is set up</a>${note}.</p></div>
 </div>`
 }

@@ -14,6 +14,7 @@ import {
   type CatalogPageContext,
   getSealedMirrorAdvice,
 } from './catalog-page-context.ts'
+import { renderBucketFailureNotice } from './fleet-lag.ts'
 import { CACHE_LOADING_NOTICE, renderCatalogListPage } from './list-page.ts'
 import { renderCatalogModulePage } from './module-page.ts'
 import { renderCatalogProviderPage } from './provider-page.ts'
@@ -33,13 +34,14 @@ export async function renderCatalogPage(context: CatalogPageContext): Promise<Ht
   const { label, title } = CATALOG_SECTIONS[kind ?? 'provider']
   const page = (main: HtmlMarkup, ownTitle: string = title) =>
     renderPublicPage(context.site, label, { title: ownTitle, main })
+  const withNotice = (main: HtmlMarkup) => html`${renderBucketFailureNotice(context.catalog)}${main}`
   try {
     if (kind === undefined) return { ...page(notCached(context, 'provider'), 'Not found'), status: 404 }
-    if (segments.length === 0) return page(await renderCatalogListPage(context, kind))
+    if (segments.length === 0) return page(withNotice(await renderCatalogListPage(context, kind)))
     const found = await context.catalog.find(context.viewer, kind, parseAddress(kind, segments))
     if (found === 'counting') return page(html`${renderPageHeading(title)}${CACHE_LOADING_NOTICE}`)
-    if (found === undefined) return { ...page(notCached(context, kind), 'Not found'), status: 404 }
-    return page(await ADDRESS_PAGES[kind](context, found), found.path)
+    if (found === undefined) return { ...page(withNotice(notCached(context, kind)), 'Not found'), status: 404 }
+    return page(withNotice(await ADDRESS_PAGES[kind](context, found)), found.path)
   } catch (error) {
     const problem = context.report(error)
     return { ...page(html`${renderPageHeading(title)}${renderErrorNotice(problem)}`), status: problem.status }

@@ -26,6 +26,7 @@ import {
   type CatalogPageContext,
   getSealedMirrorAdvice,
 } from './catalog-page-context.ts'
+import { describeCatalogUsageLag } from './fleet-lag.ts'
 
 const MAX_SHOWN_PLATFORMS = 6
 const SEARCH_PLACEHOLDERS: Record<CatalogKind, string> = {
@@ -88,8 +89,11 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
       ? `This mirror is sealed: it serves ${describeWhatSealedMirrorServes(context.site)}.`
       : `These are cached${context.site.hasInHouse && context.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
   const placeholder = SEARCH_PLACEHOLDERS[kind]
+  const lag = describeCatalogUsageLag(catalog)
   const results =
-    page.rows.length === 0 ? nothingFound(context, kind, page) : html`${list}${renderPager(url, summary, page)}`
+    page.rows.length === 0
+      ? nothingFound(context, kind, page)
+      : html`${list}${renderPager(url, summary, page)}${lag && html`<p class="note">${lag}</p>`}`
   const listsOnlyPublicItems = !context.listsAll && kind !== 'program'
   return html`${renderPageHeading(title, lead)}${page.isIncomplete && context.listsAll && CATALOG_INCOMPLETE_NOTICE}
 <form class="search" role="search">

@@ -117,7 +117,10 @@ async function dependencies(context: CatalogPageContext, { calls, problem }: Mod
     { title: 'Kind', cell: ({ kind }) => kind },
     { title: 'Versions', cell: ({ version }) => (version === null ? 'any' : html`<code>${version}</code>`) },
   ])
-  return html`${list}${wanted.length > rows.length && html`<p class="note">${wanted.length - rows.length} more are not shown.</p>`}${caveat}`
+  const more =
+    wanted.length > rows.length &&
+    html`<p class="note">${wanted.length - rows.length} more are not shown. To list all of them, add the module to a configuration, and run <code>terraform init</code> and <code>terraform providers</code>.</p>`
+  return html`${list}${more}${caveat}`
 }
 
 function documentation(docs: ModuleDocs, version: Version): HtmlMarkup {

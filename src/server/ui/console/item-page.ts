@@ -2,12 +2,12 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
-import { queryUsageHistory } from '../../operations/activity/fetch-query.ts'
 import {
   type CatalogItem,
   getCatalogItemPlatform,
   getVersionOfCatalogItem,
 } from '../../operations/catalog/catalog-entry.ts'
+import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlContent,
@@ -31,6 +31,7 @@ import {
 } from './console-page.ts'
 import { getWorstExplainFindingSeverity, renderExplanationSteps } from './explanation-steps.ts'
 import { renderItemActionList } from './item-action-list.ts'
+import { findItemFetches, renderDownloadsNote } from './item-usage.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { renderPolicyEditSection } from './policy-edit-section.ts'
 import { addRecordedVerificationFailure } from './recorded-failure.ts'
@@ -43,7 +44,8 @@ const MAX_CALLERS = 20
 export async function renderItemPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url } = context
   const subject = await readConsoleItemFromForm(context, url.searchParams)
-  const { address, version, name, cached } = subject
+  const { address, nameWithRef: name, cached } = subject
+  const version = subject.version ?? subject.ref
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
   const { history, failure } = await readConsoleActivityOrEmpty(context)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
@@ -53,9 +55,13 @@ export async function renderItemPage(context: ConsolePageContext): Promise<Rende
   const title = [cached.path, version].join(' ').trim()
   const up =
     version === undefined ? cached.origin : html`<a href="${buildConsoleUrl('item', { q: address })}">${address}</a>`
-  const where = operations.replica === undefined ? '' : ', as this replica sees it'
+  const where =
+    operations.replica === undefined
+      ? ''
+      : '. What is cached covers the fleet. The other checks are those of this replica.'
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${renderBreakableName(title)}</h1>
 <p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessageAsHtml(summary.replace(name, 'It')))}</p></div></div>
+${renderBucketFailureNotice(context.catalog)}
 ${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
 ${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${prettyBytes(cached.size)}`, archives(context, subject))}
 ${failure ?? callers(context, subject, history)}
@@ -68,24 +74,20 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
   const { activity } = context.operations
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAboutItem(subject, each))
-  // A module's version need not be a valid constraint.
-  const all = queryUsageHistory(history, { address, limit: Number.POSITIVE_INFINITY })
-  const fetches = all.items.filter((each) => isAboutItem(subject, each))
+  const { fetches, coverage } = findItemFetches(history, subject)
   const more =
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
   const fetchList = fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))
-  const caveats = activity.recordsCallers && renderUsageCaveats(context, all.coverage)
+  const caveats = activity.recordsCallers && renderUsageCaveats(context, coverage)
   return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
 ${renderSection('Last fetched by', '', html`${fetchList}${more}${caveats}`)}`
 }
 
 /** The platforms of a version, or the versions of an address. */
-function archives(
-  { catalog, url, now }: ConsolePageContext,
-  { kind, address, version, cached }: ConsoleItem,
-): HtmlContent {
+function archives(context: ConsolePageContext, { kind, address, version, cached }: ConsoleItem): HtmlContent {
+  const { catalog, url, now } = context
   const listsVersions = version === undefined && kind !== 'repository'
   const labelOf = (item: CatalogItem): string =>
     listsVersions ? getVersionOfCatalogItem(item) : getCatalogItemPlatform(item) || (version ?? cached.path)
@@ -106,5 +108,5 @@ function archives(
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
     { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])
-  return html`${list}${labels.length > rows.length && renderPager(url, '', page)}`
+  return html`${list}${labels.length > rows.length && renderPager(url, '', page)}${renderDownloadsNote(context)}`
 }

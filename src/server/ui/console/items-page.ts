@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
+import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import {
   CACHE_LOADING_NOTICE,
   CATALOG_INCOMPLETE_NOTICE,
@@ -19,6 +20,7 @@ import {
 } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
+import { renderDownloadsNote } from './item-usage.ts'
 
 const ORDERS: Record<CatalogQuery['order'], string> = {
   size: 'Largest first',
@@ -27,7 +29,8 @@ const ORDERS: Record<CatalogQuery['order'], string> = {
 }
 
 /** Everything that is cached or in-house, by size or last use. */
-export async function renderItemListPage({ catalog, url, now }: ConsolePageContext): Promise<RenderedConsolePage> {
+export async function renderItemListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
+  const { catalog, operations, url, now } = context
   const kind = CATALOG_KINDS.find((each) => each === url.searchParams.get('kind')) ?? 'provider'
   const order = (['used', 'unused'] as const).find((each) => each === url.searchParams.get('order')) ?? 'size'
   const query = readCatalogQuery(url)
@@ -56,13 +59,14 @@ export async function renderItemListPage({ catalog, url, now }: ConsolePageConte
   const orderOptions = Object.entries(ORDERS).map(
     ([value, label]) => html`<option value="${value}"${value === order && html` selected`}>${label}</option>`,
   )
-  const main = html`${renderPageHeading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && CATALOG_INCOMPLETE_NOTICE}
+  const where = operations.replica === undefined ? '' : ' in the bucket'
+  const main = html`${renderPageHeading('Items', `What is cached${where} or published in-house, by size and last use.`)}${renderBucketFailureNotice(catalog)}${page.isIncomplete && CATALOG_INCOMPLETE_NOTICE}
 <nav class="filter" aria-label="Kinds">${kindLinks}</nav>
 <form class="search" role="search" aria-label="Search items"><input type="hidden" name="kind" value="${kind}">
 <input type="search" name="q" value="${query.q}" aria-label="Search items" placeholder="Name, version or platform">
 ${renderOriginSelect(page, query.origin)}
 <select name="order" aria-label="Order">${orderOptions}</select>
 <button class="primary">Show</button></form>
-${page.rows.length === 0 ? empty : html`${list}${renderPager(url, formatCountWithNoun(page.total ?? 0, kind), page)}`}`
+${page.rows.length === 0 ? empty : html`${list}${renderPager(url, formatCountWithNoun(page.total ?? 0, kind), page)}${renderDownloadsNote(context)}`}`
   return { title: 'Items', tab: 'Items', main }
 }

@@ -4,6 +4,7 @@ import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-abort
 import { MirrorError } from '../../../base/errors.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
 import type { ActivityHistory, HourlyTraffic } from '../../operations/activity/activity-history.ts'
+import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderHtmlTable, renderSection, renderStatusBadge } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../format.ts'
@@ -21,6 +22,8 @@ const MAX_ALERTS = 8
 const MAX_REPOSITORIES = 10
 /** A part that takes longer, such as an unresponsive bucket, is reported as a failure. */
 const BUCKET_WAIT_MS = 5_000
+const ALERT_SCOPE = ' Alerts about origins, the disk and the configuration cover only this replica.'
+const HISTORY_SCOPE = html`<p class="note">This covers all replicas, but can lack the last minute.</p>`
 
 /** What needs attention, then why requests were rejected, then traffic, disk and origins. */
 export async function renderOverviewPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
@@ -57,11 +60,20 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
     },
   )
   const level = alerts.length === 0 ? 'ok' : 'warn'
-  const summary = html`${statistics.mode === 'sealed' && 'Sealed. '}Cached: ${[...new Set(counts)].join(', ')}.`
-  const rejectedRequests = failures.get('history') ?? recentRejections(context, rejections)
+  const isFleet = operations.replica !== undefined
+  const countScope = isFleet && fleet === undefined && ' at this replica'
+  const summary = html`${statistics.mode === 'sealed' && 'Sealed. '}Cached${countScope}: ${[...new Set(counts)].join(', ')}.${isFleet && ALERT_SCOPE}`
+  const historyScope = isFleet && HISTORY_SCOPE
+  const rejectedRequests = failures.get('history') ?? html`${recentRejections(context, rejections)}${historyScope}`
   const traffic =
-    activity && renderSection('Traffic', renderRadioGroup(TIME_RANGE_RADIO_GROUP), renderTrafficPlots(hours, now))
-  const bucketUsage = failures.get('bucket') ?? (fleet && bucket(fleet))
+    activity &&
+    renderSection(
+      'Traffic',
+      renderRadioGroup(TIME_RANGE_RADIO_GROUP),
+      html`${renderTrafficPlots(hours, now)}${historyScope}`,
+    )
+  const bucketUsage =
+    failures.get('bucket') ?? (fleet && html`${renderBucketFailureNotice(context.catalog)}${bucket(fleet)}`)
   const main = html`<div class="head"><div><h1 class="${level}">${renderStatusIcon(level)}${title}</h1>
 <p class="soft">${summary}</p></div><p class="soft">${formatDayAndTime(now, now)}</p></div>
 ${alerts.length > 0 && renderAlerts(alerts)}${failures.get('jobs')}
@@ -123,8 +135,9 @@ function diskSection(
   const usage = used === null ? 'Counting…' : formatUsage(used, capacity)
   const scope = operations.replica === undefined ? '' : ' at this replica'
   const damage =
-    quarantine.files > 0 && ` The quarantine contains ${formatCountWithNoun(quarantine.files, 'damaged file')}.`
-  const details = html`<p>${hours && eviction}${damage} <a href="items">See what is using the space.</a></p>`
+    quarantine.files > 0 && ` The quarantine${scope} contains ${formatCountWithNoun(quarantine.files, 'damaged file')}.`
+  const link = operations.replica === undefined ? 'See what is using the space.' : 'See what the bucket has.'
+  const details = html`<p>${hours && eviction}${damage} <a href="items">${link}</a></p>`
   return renderSection('Disk', `${usage}${scope}`, html`${used !== null && meter(used, capacity)}${details}`)
 }
 

@@ -1,6 +1,7 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
+import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import {
   paginateRows,
   readPageCursor,
@@ -16,8 +17,11 @@ import {
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage, renderItemLink } from './console-page.ts'
 
+const REPLICA_ONLY = ' The bucket could not be listed, so archives and sizes are only those at this replica.'
+
 /** All pin sets, by name. */
-export async function renderPinSetListPage({ operations, url, now }: ConsolePageContext): Promise<RenderedConsolePage> {
+export async function renderPinSetListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
+  const { operations, catalog, url, now } = context
   const { items, next } = await operations.pins.list({ ...readPageCursor(url), limit: CATALOG_PAGE_SIZE })
   const list = renderHtmlTable('Pin sets', items, [
     {
@@ -34,8 +38,8 @@ export async function renderPinSetListPage({ operations, url, now }: ConsolePage
     'No pin sets',
     html`<p class="soft">Pin an item on its page, or with <code>terramirror pin</code>.</p>`,
   )
-  const where = operations.replica === undefined ? '' : ' Archives and sizes are those at this replica.'
-  const main = html`${renderPageHeading('Pin sets', `Pinned items are protected from eviction and purge.${where}`)}
+  const where = items.some(({ replica }) => replica !== undefined) ? REPLICA_ONLY : ''
+  const main = html`${renderPageHeading('Pin sets', `Pinned items are protected from eviction and purge.${where}`)}${renderBucketFailureNotice(catalog)}
 ${items.length === 0 ? empty : list}${renderForwardOnlyPager(url, next)}`
   return { title: 'Pin sets', tab: 'Pins', main }
 }
@@ -44,7 +48,7 @@ ${items.length === 0 ? empty : list}${renderForwardOnlyPager(url, next)}`
 export async function renderPinSetPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const set = await operations.pins.get(url.searchParams.get('name')?.slice(0, 100) ?? '')
-  const { name, items, refs = [], incomplete, held, bytes, updatedAt } = set
+  const { name, items, refs = [], incomplete, held, bytes, updatedAt, replica } = set
   const page = paginateRows(items, url, (item) => item)
   const entries = renderHtmlTable('Entries of this pin set', page.rows, [
     { title: 'Item', cell: (item) => renderItemLink(context, item) },
@@ -56,7 +60,7 @@ export async function renderPinSetPage(context: ConsolePageContext): Promise<Ren
     { title: 'Commit', cell: ({ commit }) => html`<code>${commit}</code>` },
   ])
   const main = html`<div class="head"><div><p class="up"><a href="pins">Pin sets</a></p><h1>${name}</h1>
-<p class="soft">Protects ${formatCountWithNoun(held, 'cached archive')} (${prettyBytes(bytes)}). Changed: ${formatDayAndTime(updatedAt, now)}.</p></div></div>
+<p class="soft">Protects ${formatCountWithNoun(held, 'cached archive')} (${prettyBytes(bytes)}). Changed: ${formatDayAndTime(updatedAt, now)}.${replica !== undefined && REPLICA_ONLY}</p></div></div>${renderBucketFailureNotice(context.catalog)}
 ${incomplete && html`<div class="notice"><p><strong>This set is incomplete.</strong> ${formatAsSentence(incomplete)}</p></div>`}
 ${renderSection('Entries', formatCountWithNoun(items.length, 'entry'), html`${entries}${items.length > page.rows.length && renderPager(url, '', page)}`)}
 ${refs.length > 0 && renderSection('Git refs', 'The commits that an export delivers', commits)}`

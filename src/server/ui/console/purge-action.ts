@@ -1,51 +1,108 @@
 import prettyBytes from 'pretty-bytes'
+import type { PurgeResult } from '../../../admin-api/changes.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
+import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
+import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
+import { describeCatalogUsageLag, renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
+import type { HtmlContent } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
 import { renderActionResultPage, renderCheckbox } from './action.ts'
-import { buildConsoleUrl, stripDefaultOrigin } from './console-page.ts'
+import type { ConsoleItem } from './console-item.ts'
+import {
+  buildConsoleUrl,
+  type ConsolePageContext,
+  readConsoleActivityOrEmpty,
+  stripDefaultOrigin,
+} from './console-page.ts'
 import { formatArchiveCount, type ItemAction } from './item-action.ts'
+import { findItemFetches } from './item-usage.ts'
 
 export const purgeItemAction: ItemAction = {
-  async describe({ catalog, operations, now }, { cached, address }) {
-    const { items, size, hits, lastUsedAt } = catalog.buildEntry(
+  async describe(context, subject) {
+    const { catalog, operations } = context
+    const { cached, address } = subject
+    const unpinned = catalog.buildEntry(
       address,
       cached.items.filter((item) => !catalog.isPinned(item)),
     )
+    const { items, size } = unpinned
     const pinned = cached.items.length - items.length
+    const kept = pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`
+    const bucketFailure = renderBucketFailureNotice(catalog)
+    if (items.length === 0) return { effects: ['There is no archive to delete.', kept, bucketFailure], button: false }
     return {
       effects: [
         `Deletes ${formatArchiveCount(items.length)} (${prettyBytes(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
-        pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
-        hits > 0 &&
-          `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${formatRelativeTime(lastUsedAt, now).toLowerCase()}.`,
+        kept,
+        ...(await describeUsage(context, subject, unpinned)),
         catalog.isSealed(cached)
           ? 'This mirror is sealed, so clients cannot get them until you import them again.'
           : 'The next client waits until they are fetched again.',
+        bucketFailure,
       ],
       options: renderCheckbox(
         'forget',
         'Forget the checksums too',
         'The mirror then accepts whatever files the origin has next time.',
       ),
-      button: items.length > 0 && `Purge ${formatArchiveCount(items.length)}`,
+      button: `Purge ${formatArchiveCount(items.length)}`,
       isDangerous: true,
     }
   },
-  async run(context, { kind, address, version, name }, form, audit) {
+  async run(context, subject, form, audit) {
+    const { kind, address, version, name } = subject
     const { repositories, purge } = context.operations
     const options = { forget: form.has('forget'), audit }
-    const { removed, pinned, bytes } = await (kind === 'repository'
+    const result = await (kind === 'repository'
       ? repositories.purge(parseRepositoryFromGitSource(address), options)
       : purge.purge({ ...parseFullItemAddress(address), version }, options))
-    const effects = [
-      `Deleted ${formatArchiveCount(removed.length)} and freed ${prettyBytes(bytes)}.`,
-      pinned.length > 0 && `Kept ${formatCountWithNoun(pinned.length, 'pinned archive')}.`,
-    ]
-    return renderActionResultPage(
-      `Purged ${stripDefaultOrigin(context, name)}`,
-      effects,
-      buildConsoleUrl('item', { q: name }),
-    )
+    const { title, effects } = describeResult(context, subject, result)
+    return renderActionResultPage(title, effects, buildConsoleUrl('item', { q: name }))
   },
+}
+
+/** The history also has the callers that needed only metadata, and in a fleet it is more recent than the downloads. */
+async function describeUsage(
+  context: ConsolePageContext,
+  subject: ConsoleItem,
+  { items, hits, lastUsedAt }: CatalogEntry,
+): Promise<HtmlContent[]> {
+  const ago = (time: number | string) => formatRelativeTime(time, context.now).toLowerCase()
+  const { history, failure } = await readConsoleActivityOrEmpty(context)
+  const versions = new Set(items.map(({ name }) => stripPlatformFromName(name).toLowerCase()))
+  const fetches = findItemFetches(history, subject).fetches.filter(({ item }) => versions.has(item.toLowerCase()))
+  const callers = new Set(fetches.map(({ caller, project }) => project ?? caller))
+  const [latest] = fetches
+  return [
+    hits > 0 && `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${ago(lastUsedAt)}.`,
+    latest &&
+      `${formatCountWithNoun(callers.size, 'caller')} fetched them, most recently ${ago(latest.lastFetchedAt)}.`,
+    failure && 'The history cannot be read, so it is unknown who fetched them.',
+    describeCatalogUsageLag(context.catalog),
+  ]
+}
+
+function describeResult(
+  context: ConsolePageContext,
+  { kind, name, cached }: ConsoleItem,
+  { removed, pinned, bytes }: DeepReadonly<PurgeResult>,
+): { title: string; effects: HtmlContent[] } {
+  const shortName = stripDefaultOrigin(context, name)
+  const kept = pinned.length > 0 && `Kept ${formatCountWithNoun(pinned.length, 'pinned archive')}.`
+  if (removed.length === 0 && kept)
+    return { title: `Did not purge ${shortName}`, effects: [kept, 'To purge it, unpin it first.'] }
+  // A purge that finds nothing to delete, keep or forget fails.
+  if (removed.length === 0)
+    return { title: `Forgot the checksums of ${shortName}`, effects: ['No archive was cached.'] }
+  const names = new Set(removed)
+  const size = cached.items.filter((item) => names.has(item.name)).reduce((sum, item) => sum + item.size, 0)
+  const isSpaceInUse = kind !== 'repository' && bytes < size
+  const effects = [
+    `Deleted ${formatArchiveCount(removed.length)} and freed ${prettyBytes(bytes)}.`,
+    isSpaceInUse && 'A file keeps its space while another item has the same content, or while a client downloads it.',
+    kept,
+  ]
+  return { title: `Purged ${shortName}`, effects }
 }

@@ -1,0 +1,40 @@
+import type { FleetUsageOfPage } from '../admin-api/inventory.ts'
+import { describeFleetUsageLag } from '../admin-api/usage-lag.ts'
+import { printNotice } from '../command-line/terminal/output.ts'
+import type { AdminListPage } from './api/client.ts'
+
+/** Gives the rows of one replica the usage at all replicas. Not for `--json`, whose rows stay those of the replica. */
+export function applyFleetUsage<Row extends { readonly item: string }>({
+  items,
+  fleetUsage,
+}: FleetUsageOfPage & { readonly items: readonly Row[] }): Row[] {
+  return items.map((row) => ({ ...row, ...fleetUsage?.[row.item] }))
+}
+
+/** Says which replicas the printed usage covers. Prints nothing outside a fleet. */
+export function printUsageScope(
+  { replica, usageLagSeconds }: Pick<AdminListPage<unknown>, 'replica' | 'usageLagSeconds'>,
+  { json }: { readonly json: boolean },
+): void {
+  const ownUsage = `usage covers only the replica ${replica}`
+  if (replica !== undefined && json) printNotice(`${ownUsage}; --fleet counts all replicas`)
+  else if (usageLagSeconds !== undefined) printNotice(describeFleetUsageLag(usageLagSeconds * 1_000))
+  else if (replica !== undefined) printNotice(`${ownUsage}, because the usage in the bucket could not be read`)
+}
+
+/** Prepares the pages of a list of items for printing. */
+export async function* withFleetUsage<Row extends { readonly item: string }>(
+  pages: AsyncIterable<AdminListPage<Row>>,
+  options: { readonly json: boolean },
+): AsyncGenerator<AdminListPage<Row>> {
+  let hadUsage: boolean | undefined
+  for await (const page of pages) {
+    // The bucket can fail between two pages.
+    const hasUsage = page.usageLagSeconds !== undefined
+    if (page.items.length > 0 && hasUsage !== hadUsage) {
+      printUsageScope(page, options)
+      hadUsage = hasUsage
+    }
+    yield options.json ? page : { ...page, items: applyFleetUsage(page) }
+  }
+}
