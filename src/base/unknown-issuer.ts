@@ -5,9 +5,6 @@ const MAX_LENGTH = 200
 /** A whole escape sequence, or a plain character. */
 const CHARACTER = /\\u[\da-f]{4}|\\?./g
 
-/** Finds the quoted issuer in the text of `describeUnknownIssuer`. */
-export const QUOTED_UNKNOWN_ISSUER = /(?<=the unverified issuer )("(?:[^"\\]|\\.)*")/
-
 /**
  * Quotes the `iss` claim so that it can be copied into `auth.identities`, where it must be identical. Anyone can send
  * any text here. Credentials, a query and whatever exceeds the length become `...`.

@@ -23,9 +23,17 @@ export function matchClaims(identity: OidcIdentityConfig, claims: JWTPayload, is
   const certain = matchesIssuerAndAudience(identity, claims) ? differing : misdirected
   const [claim, pattern] = certain ?? unmatched[0] ?? []
   if (claim === undefined) return { result: 'yes' }
-  const value = JSON.stringify(findJwtClaim(claims, claim))?.slice(0, 120)
+  const value = quoteClaim(findJwtClaim(claims, claim))
   const mismatch = `${name} requires ${claim} to match "${pattern}", but the claim is ${value ?? 'missing'} for ${toPrintableName(claims.sub)}`
   return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
+}
+
+/** A claim as JSON, with a note if it is too long to show. Undefined for a missing claim. */
+function quoteClaim(claim: unknown): string | undefined {
+  const json: string | undefined = JSON.stringify(claim)
+  return json === undefined || json.length <= MAX_NAME_LENGTH
+    ? json
+    : `${json.slice(0, MAX_NAME_LENGTH)}... (truncated)`
 }
 
 /** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. */

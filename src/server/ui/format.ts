@@ -4,6 +4,15 @@ import { DAY_MS, HOUR_MS } from '../../base/time-units.ts'
 
 const MINUTE_MS = 60_000
 const MONTHS = ['Jan', 'Feb', 'Mar', 'Apr', 'May', 'Jun', 'Jul', 'Aug', 'Sep', 'Oct', 'Nov', 'Dec']
+const COMMON_FIRST_WORDS = new Set(
+  [
+    'a all an another each every its no none one only other some that the these this two your',
+    'it nothing someone something there they you',
+    'after as at because before by for if in not on since to too until when while with without',
+    'add ask cannot check could give leave raise remove see set try use wait',
+    'callers clients expected invalid subject treated unexpected unknown versions',
+  ].flatMap((words) => words.split(' ')),
+)
 
 /** Milliseconds since 1970, or RFC 3339 text. All formats are in UTC. */
 type Time = number | string
@@ -54,7 +63,12 @@ export function formatCountWithNoun(count: number, noun: string): string {
   return pluralize(count, noun, count.toLocaleString('en'))
 }
 
-/** Turns the message of an error into a sentence. A name or URL at its start keeps its case. */
+/**
+ * Turns the message of an error into a sentence. Any unusual first word keeps its case, because it may be the name of a
+ * token, an identity or a host.
+ */
 export function formatAsSentence(text: string): string {
-  return text.replace(/^[a-z](?=[a-z]*[ ,])/, (letter) => letter.toUpperCase()).replace(/(?<![.?!])$/, '.')
+  const [firstWord = ''] = text.split(/[ ,]/, 1)
+  const sentence = COMMON_FIRST_WORDS.has(firstWord) ? text.charAt(0).toUpperCase() + text.slice(1) : text
+  return sentence.replace(/(?<![.?!])$/, '.')
 }

@@ -6,7 +6,10 @@ import { renderLogMessageAsHtml } from '../../../src/server/ui/console/message.t
 const SERVER = join(import.meta.dirname, '../../../src/server')
 const THE_OPERATOR = /\b(?:ask|give|tell|have|contact) (?:its|the|the mirror\S+) operator\b/i
 
-const render = (message: string) => String(renderLogMessageAsHtml(message))
+const render = (message: string) =>
+  String(renderLogMessageAsHtml(message))
+    .replaceAll(/<[^>]*>/g, '')
+    .replaceAll('&quot;', '"')
 
 // The history of a release has only these words, so they must stay recognized.
 test.each([
@@ -21,6 +24,19 @@ test.each([
   ['it is not served; its operator can add it', 'It is not served; its operator can add it.'],
 ])('the console keeps the facts of "%s", without a referral to the operator', (message, expected) => {
   expect(render(message)).toBe(expected)
+})
+
+test.each([
+  'ci requires aud to match "https://mirror.example.test:8443/", but the claim is "https://mirror.example.test:8443"',
+  'ci requires iss to match "https://ci.example.test/a/b", but the claim is "https://ci.example.test/a/b/"',
+  'ci requires team to match "a `b`", but the claim is "at 2026-01-05T09:41:07Z; ask the operator"',
+  'ci, for the audience https://mirror.example.test/terraform: it is not valid yet',
+  'Subject https://ci.example.test/jobs/17: no identity has the unverified issuer "https://ci.example.test/oidc"',
+  `It has SHA-256 ${'a'.repeat(30)}0${'a'.repeat(33)}, but ${'a'.repeat(64)} is published`,
+  'oncall has the role read',
+  'release was denied',
+])('the console shows every name and compared value exactly: %s', (message) => {
+  expect(render(message)).toBe(`${message}.`)
 })
 
 test('no message in the source makes the console refer the operator to the operator', () => {
