@@ -127,10 +127,12 @@ module "${name}" {
 <!-- BEGIN_TF_DOCS -->
 ## Inputs
 
-| Name | Description | Type | Default |
-|------|-------------|------|---------|
-| <a name="input_name"></a> [name](#input\\_name) | The prefix for the names of all resources | \`string\` | n/a |
-| <a name="input_zones"></a> [zones](#input\\_zones) | Availability zones | \`list(string)\` | <pre>[<br/>  "a"<br/>]</pre> |
+| Name | Description | Type | Default | Required |
+|------|-------------|------|---------|:--------:|
+| <a name="input_create_database_internet_gateway_route_for_private_subnets"></a> [create\\_database\\_internet\\_gateway\\_route\\_for\\_private\\_subnets](#input\\_create\\_database\\_internet\\_gateway\\_route\\_for\\_private\\_subnets) | Whether to create a route to the internet gateway, so that databases in private subnets can be reached from the office | \`bool\` | \`false\` | no |
+| <a name="input_ingress_rules"></a> [ingress\\_rules](#input\\_ingress\\_rules) | Rules for inbound traffic | <pre>map(object({<br/>    cidr_blocks = optional(list(string), ["10.0.0.0/8", "172.16.0.0/12"])<br/>    port        = number<br/>  }))</pre> | \`{}\` | no |
+| <a name="input_name"></a> [name](#input\\_name) | The prefix for the names of all resources | \`string\` | n/a | yes |
+| <a name="input_zones"></a> [zones](#input\\_zones) | Availability zones | \`list(string)\` | <pre>[<br/>  "a"<br/>]</pre> | no |
 <!-- END_TF_DOCS -->
 `,
   }

@@ -123,13 +123,17 @@ export async function startShowcaseMirror(
 }
 
 /**
- * Gives the operator something to investigate: a bad signature, a republished release, missing versions and a failing
- * origin.
+ * Gives the operator something to investigate: a bad signature, a damaged archive, a republished release, missing
+ * versions and a failing origin.
  */
 export async function simulateIncidents({ origin, mirror, asJob }: ShowcaseMirror): Promise<void> {
   const listedKeys = [await createOriginSigningKey()]
   await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/beacon', version: '0.9.3', listedKeys })
   await mirror.version('lumenfold/beacon', '0.9.3', asJob)
+  await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/observability', version: '1.12.0' })
+  origin.fault({ kind: 'archive', provider: 'lumenfold/observability' }, { wrongBytes: true })
+  // The mirror breaks off the download.
+  await mirror.archive('lumenfold/observability', '1.12.0', 'linux_amd64', asJob).catch(() => undefined)
   await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: COMPANY_PLATFORMS })
   await requestAdmin(mirror, '/refresh', {
     method: 'POST',

@@ -21,13 +21,15 @@ export const CONTENT_PAGE_CSS = `
 .facts dd { margin: .1rem 0 0; overflow-wrap: anywhere }
 .facts small { display: block }
 
-/* Tables */
+/* Tables. Long names may break anywhere, so each column of text needs a minimum width. */
 table { width: 100%; border-collapse: collapse; font-size: .9375rem; line-height: 1.45 }
 th, td { padding: .7rem 1.25rem .7rem 0; border-bottom: 1px solid var(--line); text-align: left; vertical-align: top; overflow-wrap: anywhere }
 th:last-child, td:last-child { padding-right: 0 }
 thead th { padding-top: 0; color: var(--soft); font-size: .875rem; font-weight: 400; vertical-align: bottom; overflow-wrap: normal }
 tbody th { min-width: 11rem; font-weight: 600 }
-.matrix th { min-width: 0 }
+td { min-width: 7rem }
+.long { min-width: 10.5rem }
+.number, .short, .matrix :is(th, td) { min-width: 0 }
 tbody th a { text-decoration: none }
 tbody th a:hover { text-decoration: underline }
 td small, th small { display: block; font-weight: 400 }
@@ -36,11 +38,10 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .number, .short { white-space: nowrap }
 .platforms { display: grid; grid-template-columns: repeat(2, 14ch); color: var(--soft); font: .8125rem/1.6 var(--mono) }
 .platforms code { font-size: 1em }
-.line { min-width: 7rem }
 .starter, .verdict { min-width: 8.5rem }
-.signer { width: 11rem }
-.when { width: 8.5rem }
-.what { width: 15.5rem }
+.signer { width: 18% }
+.when { width: 7rem }
+.what { width: 22%; min-width: 11rem }
 .matrix td.cell { text-align: center }
 .matrix thead .cell { text-align: center; font-family: var(--mono); font-size: .8125rem }
 .matrix .cell .dot::before, .matrix .cell .ring::before { margin: 0 }
@@ -81,15 +82,13 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .prose .code pre { margin: 0; border: 0; border-radius: 0 0 9px 9px; white-space: pre; outline-offset: -2px }
 .prose .code samp { color: var(--soft); font-family: var(--mono) }
 .prose pre.plain { white-space: pre-wrap }
-.prose td pre { margin: .25rem 0; padding: .5rem; max-width: 30rem; max-height: 12rem; overflow: auto }
+.prose td pre { margin: .25rem 0; padding: .5rem; max-height: 12rem; overflow: auto; white-space: pre-wrap }
 .prose a + a { margin-left: .4em }
 .prose details { margin: 0 0 1rem }
 summary { cursor: pointer }
 .prose [align=center] { margin-inline: auto; text-align: center }
 .prose [align=right] { text-align: right }
 .prose .scroll { margin: 0 0 1.25rem; overflow-x: auto }
-.prose :is(th, td) { min-width: 7rem; overflow-wrap: break-word }
-.prose td code { overflow-wrap: break-word }
 .manual { display: grid; grid-template-columns: minmax(0, 1fr); gap: 1.5rem 3rem; padding: 2.25rem 0 }
 .manual nav { font-size: .875rem }
 .manual nav ul { list-style: none; margin: .5rem 0 0; padding: 0 }
@@ -98,7 +97,6 @@ summary { cursor: pointer }
 .manual .search :focus-visible { outline-offset: -2px }
 .head .search { flex-wrap: nowrap; max-width: 100% }
 :is(.manual, .contents) a + a { margin-left: 0 }
-.manual td + td code { overflow-wrap: anywhere }
 .contents thead { display: none }
 .contents table { border-top: 1px solid var(--line); font-size: 1rem; line-height: 1.7 }
 .contents td:first-child { width: 16rem; font-weight: 600 }
@@ -159,10 +157,12 @@ progress::-moz-progress-bar { background: var(--accent) }
 @media (min-width: 60rem) {
   .subject { grid-template-columns: minmax(0, 1fr) minmax(0, 1fr) }
   .facts { grid-template-columns: 1fr 1fr }
-  section > :first-child .legend { display: block }
   .manual { grid-template-columns: 13rem minmax(0, 1fr) }
   .manual .search button { display: none }
   .manual nav { position: sticky; top: 1rem; align-self: start; max-height: calc(100vh - 2rem); overflow-y: auto }
+}
+@media (min-width: 70rem) {
+  section > :first-child .legend { display: block }
 }
 
 @media (max-width: 59.99rem) {
@@ -176,19 +176,19 @@ progress::-moz-progress-bar { background: var(--accent) }
   .list, .list :is(tbody, th, td) { display: block }
   .list tr { display: grid; grid-template-columns: minmax(0, 1fr); padding: .9rem 0; border-bottom: 1px solid var(--line) }
   .list tbody tr:last-child { padding-bottom: 0; border: 0 }
-  .list :is(th, td) { width: auto !important; padding: 0; border: 0 }
+  .list :is(th, td) { width: auto !important; min-width: 0; padding: 0; border: 0 }
   .list th { order: -1 }
   .list td { position: relative; margin-top: .3rem; padding-left: 7.5rem; text-align: left }
   .list td::before { content: attr(data-label); position: absolute; left: 0; color: var(--soft); font-size: .875rem }
   .list :is(.number, .short) { white-space: normal; text-align: left }
-  .manual thead { display: none }
-  :is(.manual, .contents) :is(table, tbody, tr, td) { display: block }
-  :is(.manual, .contents) tr { padding: .75rem 0; border-bottom: 1px solid var(--line) }
-  :is(.manual, .contents) tr:last-child { border: 0 }
-  :is(.manual, .contents) tr td { padding: .1rem 0; border: 0; text-align: left !important }
-  :is(.manual, .contents) td:first-child { width: auto; font-weight: 600 }
-  .manual td:empty { display: none }
-  .manual td + td:not([data-label=""])::before { content: attr(data-label) ": "; color: var(--soft); font-size: .875rem }
+  .prose thead { display: none }
+  .prose :is(table, tbody, tr, th, td) { display: block }
+  .prose tr { padding: .75rem 0; border-bottom: 1px solid var(--line) }
+  .prose tr:last-child { border: 0 }
+  .prose tr :is(th, td) { min-width: 0; padding: .1rem 0; border: 0; text-align: left !important }
+  .prose td:first-child { width: auto; font-weight: 600 }
+  .prose td:empty { display: none }
+  .prose:not(.contents) td + td[data-label]::before { content: attr(data-label) ": "; color: var(--soft); font-size: .875rem }
   .line small { display: inline; margin-left: .5rem }
   .matrix tr { grid-template-columns: 1fr 1fr; gap: .2rem 1rem }
   .matrix th, .matrix [colspan] { grid-column: 1 / -1 }

@@ -2,6 +2,7 @@ import { html, raw } from 'hono/html'
 import type { ErrorResponseBody } from '../http/responses/error-response.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { formatAsSentence } from './format.ts'
+import { hasLongText } from './table-cells.ts'
 
 /** A value for an HTML template. Strings are escaped, and false and undefined are left out. */
 export type HtmlContent = HtmlMarkup | string | false | undefined | readonly HtmlContent[]
@@ -21,11 +22,11 @@ export function renderHtmlTable<Row>(
 ): HtmlMarkup {
   const shown = columns.filter((column) => column !== false)
   const cells = (row: Row) =>
-    shown.map(({ title, cell, style }, index) =>
-      index === 0
-        ? html`<th scope="row" class="${style}">${cell(row)}</th>`
-        : html`<td class="${style}" data-label="${title}">${cell(row) || '–'}</td>`,
-    )
+    shown.map(({ title, cell, style }, index) => {
+      if (index === 0) return html`<th scope="row" class="${style}">${cell(row)}</th>`
+      const content = html`${cell(row) || '–'}`
+      return html`<td class="${style}${hasLongText(String(content)) && ' long'}" data-label="${title}">${content}</td>`
+    })
   return html`<table class="list"><caption class="unseen">${caption}</caption>
 <thead><tr>${shown.map(({ title, style }) => html`<th scope="col" class="${style}">${title}</th>`)}</tr></thead>
 <tbody>${rows.map((row) => html`<tr>${cells(row)}</tr>\n`)}</tbody></table>`

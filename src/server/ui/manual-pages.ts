@@ -34,7 +34,7 @@ ${query === '' ? raw(await renderIndex(manual)) : resultList(await searchDocumen
   const main = html`<div class="manual">
 <nav aria-label="On this page">${searchForm(site)}<a href="${site.root}docs/">All pages</a>
 ${sections.length > 0 && html`<ul>${sections.map(({ id, text }) => html`<li><a href="#${id}">${text}</a></li>`)}</ul>`}</nav>
-<article class="prose">${raw(addCopyButtons(fitTables(content)))}</article>
+<article class="prose">${raw(addCopyButtons(wrapLongNames(content)))}</article>
 </div>`
   return renderPublicPage(site, 'Manual', { title: headings[0]?.text ?? path, main })
 }
@@ -54,15 +54,9 @@ async function renderIndex(manual: InstalledManual): Promise<string> {
   return `<div class="prose contents">${render(manual, path, text.replaceAll(/^#/gm, ''), 2).html}</div>`
 }
 
-/** Lets long names wrap at their dots. Labels each cell with its column title, because phones stack the cells. */
-function fitTables(content: string): string {
-  return content.replaceAll(/<table.*?<\/table>/gs, (table) => {
-    const labels = (table.match(/<th\b.*?<\/th>/gs) ?? []).map((title) => title.replaceAll(/<[^>]*>|"/g, ''))
-    let cell = 0
-    return table
-      .replaceAll(/<td><code>[^<]{26,}/g, (name) => name.replaceAll('.', '.<wbr>'))
-      .replaceAll('<td', () => `<td data-label="${labels[cell++ % labels.length] ?? ''}"`)
-  })
+/** Lets long names in table cells wrap at their dots. */
+function wrapLongNames(content: string): string {
+  return content.replaceAll(/(?<=<td[^<>]*><code>)[^<]{26,}/g, (name) => name.replaceAll('.', '.<wbr>'))
 }
 
 function searchForm({ root }: PublicSiteInfo, query = ''): HtmlMarkup {

@@ -1,5 +1,6 @@
 import MarkdownIt from 'markdown-it'
 import { type SanitizeHtmlOptions, sanitizeUntrustedHtml } from './safe-html.ts'
+import { annotateTableCells } from './table-cells.ts'
 
 /** A table cell takes three tokens. */
 const MAX_BLOCK_TOKENS = 100_000
@@ -43,7 +44,8 @@ export function renderMarkdown(text: string, options: SanitizeHtmlOptions): Rend
     options,
   )
   if (html.length > MAX_HTML_LENGTH) throw tooLarge()
-  return { html, headings }
+  const annotated = annotateTableCells(html)
+  return { html: annotated.length > MAX_HTML_LENGTH ? html : annotated, headings }
 }
 
 /** A heading, and the plain text up to the next heading. */

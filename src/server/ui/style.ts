@@ -29,6 +29,7 @@ p { margin: 0 0 1rem; max-width: 66ch; text-wrap: pretty; overflow-wrap: anywher
 a { color: var(--accent); text-decoration-thickness: 1px; text-underline-offset: .2em }
 a:hover { text-decoration-thickness: 2px }
 code { font-family: var(--mono); font-size: .9em; overflow-wrap: anywhere }
+.exact { white-space: pre-wrap }
 :focus-visible { outline: 2px solid var(--accent); outline-offset: 3px; border-radius: 4px }
 small, .soft { color: var(--soft) }
 small { font-size: .875rem }
@@ -107,12 +108,14 @@ footer form { margin-top: .75rem }
 
 .note { color: var(--soft); font-size: .9375rem }
 
-@media (min-width: 60rem) {
+/* Beside its heading, a section must be as wide as a table needs: as on a tablet */
+@media (min-width: 70rem) {
   section { display: grid; grid-template-columns: 13rem minmax(0, 1fr); gap: 0 3rem }
   section > :last-child { margin-top: 0 }
 }
 @media (max-width: 59.99rem) {
   .bar { column-gap: 1.25rem }
+  .bar:has(.search) nav { order: 2; width: 100% }
   .state span + span { display: none !important }
 }
 @media (max-width: 47.99rem) {

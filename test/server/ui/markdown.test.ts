@@ -36,7 +36,7 @@ test('no combination of Markdown and HTML yields a script, a handler, an image o
     ],
   )
   const safe =
-    /^<\/?(?:p|span|h[3-6]|em|strong|code|pre|br|hr|ul|li|blockquote|div|table|thead|tbody|tr|th|td)(?: (?:id|class|tabindex|align)="[^"]*")*(?: \/)?>$/
+    /^<\/?(?:p|span|h[3-6]|em|strong|code|pre|br|hr|ul|li|blockquote|div|table|thead|tbody|tr|th|td)(?: (?:id|class|tabindex|align|data-label)="[^"]*")*(?: \/)?>$/
   const isSafe = (parts: string[]) =>
     (render(parts.join('')).match(/<[^>]*>/g) ?? []).every(
       (tag) => safe.test(tag) || /^<(?:\/a|a href="#[^"]*")>$/.test(tag),
@@ -48,8 +48,10 @@ test('the tables of terraform-docs are readable, and their anchors work', () => 
   const html = render(
     '<!-- BEGIN_TF_DOCS -->\n\n| Name | Default |\n|--|:-:|\n| <a name="input_tags"></a> [tags](#input\\_tags) | <pre>{<br/>}</pre> |',
   )
-  expect(html).toContain('<td><span id="readme-input_tags"></span> <a href="#readme-input_tags">tags</a></td>')
-  expect(html).toContain('<td align="center"><pre tabindex="0">{<br />}</pre></td>')
+  expect(html).toContain(
+    '<td class="short" data-label="Name"><span id="readme-input_tags"></span> <a href="#readme-input_tags">tags</a></td>',
+  )
+  expect(html).toContain('<td class="short" data-label="Default" align="center"><pre tabindex="0">{<br />}</pre></td>')
   expect(html).not.toMatch(/BEGIN_TF_DOCS|style=/)
 })
 
