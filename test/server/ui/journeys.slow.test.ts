@@ -9,6 +9,8 @@ import { createWorkspace, networkMirrorConfig, terraformAvailable } from '../../
 import { hasPrograms } from '../../prerequisites.ts'
 import { findChromium, launchBrowser, openBrowserPage } from './browser.ts'
 import { signInToConsole } from './console-client.ts'
+import { findLayoutFaults } from './layout-faults.ts'
+import { crawlPages } from './page-crawler.ts'
 
 describe.skipIf(findChromium() === undefined)('user journeys in a real browser', { timeout: 240_000 }, () => {
   let showcase: ShowcaseMirror
@@ -108,6 +110,21 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     expect(await page.getByRole('region', { name: 'Rejected requests' }).textContent()).toContain('acme/payments')
   })
 
+  test.runIf(terraformAvailable())('an operator pastes the output of a failed init, and finds why', async () => {
+    const { baseUrl, caPem } = showcase.mirror
+    const providers = { beacon: { source: 'registry.terraform.io/lumenfold/beacon', version: '0.9.3' } }
+    await using workspace = await createWorkspace({ providers, cliConfig: networkMirrorConfig(baseUrl), caPem })
+    const { stdout, stderr } = await workspace.run(['init'])
+    await using opened = await openConsole('', { permissions: ['clipboard-read', 'clipboard-write'] })
+    const { page } = opened
+    await page.evaluate(`navigator.clipboard.writeText(${JSON.stringify(stdout + stderr)})`)
+    await page.getByRole('searchbox').press('Control+V')
+    await page.keyboard.press('Enter')
+    await page.waitForURL(/search/)
+    const rows = page.getByRole('region', { name: 'Rejected requests' }).locator('tbody tr')
+    expect(await rows.allTextContents()).toEqual([expect.stringMatching(/beacon 0\.9\.3.*SIGNATURE_INVALID/s)])
+  })
+
   test('an operator purges a version after confirming it, without JavaScript', async () => {
     const cached = async () => (await requestAdmin(showcase.mirror, '/packages?version=5.100.0')).json.items.length
     await using opened = await openConsole('console/item?q=hashicorp/aws+5.100.0', { javaScriptEnabled: false })
@@ -126,6 +143,24 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
     for (const path of [...lists, ...kinds.map((kind) => `items?kind=${kind}`)])
       expect((await open(path)).html, path).toContain('<th scope="row"')
+  })
+
+  test('no page scrolls sideways or squeezes a column of text, from a phone to a large monitor', async () => {
+    const { url, adminUrl } = showcase.mirror
+    await using opened = await openConsole('')
+    const starts = [
+      url,
+      `${url}browse/modules/registry.terraform.io/terraform-aws-modules/vpc/aws`,
+      `${adminUrl}console/`,
+      `${adminUrl}console/search?q=acme`,
+    ]
+    const visited: string[] = []
+    for await (const address of crawlPages(opened.page, starts)) {
+      visited.push(address)
+      expect.soft(await findLayoutFaults(opened.page), address).toEqual([])
+    }
+    for (const part of ['/console/tokens', '/console/purge?', '/browse/providers/', '/docs/configuration.md'])
+      expect(visited.join(' ')).toContain(part)
   })
 
   test('an operator dismisses a wanted entry, and finds that in the audit log, without JavaScript', async () => {

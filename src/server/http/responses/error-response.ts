@@ -129,7 +129,7 @@ export interface ErrorResponseBody {
 /** The JSON body for any error. The message of an unexpected error is omitted, because it may contain anything. */
 export function toErrorResponseBody(error: unknown, requestId: string): ErrorResponseBody {
   if (!isMirrorError(error)) {
-    const message = "an unexpected error; search the mirror's log for this request id"
+    const message = `an unexpected error; search the mirror's log for request ${requestId}`
     return { error: message, code: 'UNEXPECTED', request_id: requestId }
   }
   const fields: Record<string, unknown> = { ...error.fields }
@@ -187,7 +187,7 @@ export function toErrorResponse(
 /** The totals of the cache would show what other teams have fetched. */
 function withoutTotals(error: unknown): unknown {
   if (!hasErrorCode(error, 'STORAGE_FULL')) return error
-  const message = 'this mirror has no space left; its operator can find the details in the log under this request id'
+  const message = 'this mirror has no space left; its operator can find the details in the log'
   return new MirrorError('STORAGE_FULL', message, error.fields)
 }
 

@@ -30,7 +30,7 @@ export function hiddenOrMissingError(
   { sources }: { sources: AllowedUpstreamSources },
 ): MirrorError {
   if (sources.isSealed(item.address.hostname)) return Object.assign(notCachedError(formatItemName(item)), { cause })
-  const message = `${formatAddressAndVersion(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`
+  const message = `${formatAddressAndVersion(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator this message`
   return addressOrVersionNotFoundError(item, message, cause)
 }
 

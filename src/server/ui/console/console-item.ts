@@ -81,7 +81,8 @@ export function isAboutItem({ name }: ConsoleItem, { item }: { item: string }): 
 
 function parse(text: string, defaultOrigin: Hostname): ConsoleItemId {
   if (hasGitSourcePrefix(text)) {
-    const [source = '', ref = parseRepositoryModuleCall(source)?.ref] = text.split(/\s+/)
+    const [source = '', ...rest] = text.split(/\s+/)
+    const ref = rest.length === 1 ? rest[0] : parseRepositoryModuleCall(source)?.ref
     const address = formatRepositoryAddress(parseRepositoryFromGitSource(source))
     return { kind: 'repository', address, version: undefined, ref }
   }
