@@ -83,6 +83,7 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .prose .code samp { color: var(--soft); font-family: var(--mono) }
 .prose pre.plain { white-space: pre-wrap }
 .prose td pre { margin: .25rem 0; padding: .5rem; max-height: 12rem; overflow: auto; white-space: pre-wrap }
+.prose .short pre { white-space: pre }
 .prose a + a { margin-left: .4em }
 .prose details { margin: 0 0 1rem }
 summary { cursor: pointer }

@@ -113,9 +113,11 @@ footer form { margin-top: .75rem }
   section { display: grid; grid-template-columns: 13rem minmax(0, 1fr); gap: 0 3rem }
   section > :last-child { margin-top: 0 }
 }
+@media (max-width: 79.99rem) {
+  .bar:has(.search) nav { order: 2; width: 100% }
+}
 @media (max-width: 59.99rem) {
   .bar { column-gap: 1.25rem }
-  .bar:has(.search) nav { order: 2; width: 100% }
   .state span + span { display: none !important }
 }
 @media (max-width: 47.99rem) {
