@@ -30,8 +30,8 @@ export interface ConfirmationPageOptions {
   /** False if there is nothing to do. */
   readonly button: string | false
   readonly isDangerous?: boolean
-  /** Where Cancel leads. */
-  readonly back: string
+  /** Where Cancel leads, or a control in its place. */
+  readonly back: string | HtmlMarkup
 }
 
 /** The page that says what an action would do, and requests confirmation. */
@@ -39,8 +39,9 @@ export function renderConfirmationPage(
   context: ConsolePageContext,
   { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
 ): RenderedConsolePage {
+  const cancel = typeof back === 'string' ? html`<a href="${back}">Cancel</a>` : back
   const content = html`<h1>${title}</h1>${bullets(effects)}${options}
-<p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} <a href="${back}">Cancel</a></p>
+<p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} ${cancel}</p>
 ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
   return { title, main: html`<div class="confirm">${renderActionForm(context, { action, fields }, content)}</div>` }
 }
