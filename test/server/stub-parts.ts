@@ -37,7 +37,7 @@ export const STUB_VERSION_LIST_PARTS = {
 export const STUB_CACHE_PARTS = {
   lostItems: undefined,
   seedArchives: undefined,
-  onlyCopies: { isReplaced: async () => false, observeFiles: asyncNoop },
+  onlyCopies: { isReplaced: async () => false, isSharedReleaseReplaced: async () => false, observeFiles: asyncNoop },
 }
 
 export const STUB_ORIGIN_HEALTH_PARTS = { listOtherOrigins: () => [], parentOf: noop, getSigningKeyStatus: noop }

@@ -12,6 +12,7 @@ import { notCachedError } from '../mirror/upstreams.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 import type {
   IncomingGitBundle,
+  MovedTag,
   ReleaseTagCommits,
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
@@ -28,7 +29,7 @@ import {
   type SharedRepositoryRecord,
 } from './shared-tags.ts'
 
-/** How long a list of repositories waits for the bucket when the bucket is optional. */
+/** How long a list waits for the bucket when the bucket is optional. */
 const OPTIONAL_LIST_TIMEOUT_MS = 1_500
 /** A bundle has the whole history, so a busy branch alone replaces it no more often than this. */
 const MIN_BUNDLE_INTERVAL_MS = 10 * 60_000
@@ -118,6 +119,16 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
     }
   }
 
+  async listSharedMoves(address: RepositoryAddress): Promise<MovedTag[]> {
+    const read = () => this.#sharedTags.readMoves(address)
+    try {
+      return await this.#parts.store.retryPolicy.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, read)
+    } catch (error) {
+      if (hasErrorCode(error, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED', 'BUCKET_RECORD_INVALID')) return []
+      throw error
+    }
+  }
+
   async restore(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
     await this.#importBundle({ address, seen: await this.#read(address, signal), signal })
   }
@@ -132,6 +143,8 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
     // The next bundle must keep the commits that were just pinned at another replica.
     if (request.by === 'operator') await store.retryPolicy.retryUntilOutageTimeout(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
+    if (!sources.isSealed(address.host) && !isDeepStrictEqual(updated.moved, update.seen.moved ?? []))
+      store.retryPolicy.runInBackground('share moved tags', this.#sharedTags.writeMoves(address, updated.moved))
     if (request.by === 'operator') await this.#share(update)
     else
       store.retryPolicy.runInBackground(

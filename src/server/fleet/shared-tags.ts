@@ -5,11 +5,12 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform
 import type { PinSetStore } from '../cache/pins/pin-set-store.ts'
 import { readStoredRecord, storedSha256Schema } from '../cache/stored-record.ts'
 import { getRepositoryRecordKey } from '../mirror/repositories/frozen-tags.ts'
+import { storedMovedTagsSchema } from '../mirror/repositories/last-update-tracker.ts'
 import { renamedRepositoryAddressSchema } from '../mirror/repositories/renames.ts'
 import type { RepositorySyncStrategyParts } from '../mirror/repositories/repository-source.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import type { RecordStore } from '../store/record-store.ts'
-import type { ReleaseTagCommits } from '../upstream/git-repository-store.ts'
+import type { MovedTag, ReleaseTagCommits } from '../upstream/git-repository-store.ts'
 
 /** Random ids of the last purge, and of the last one that also forgot the tags. */
 const PurgeIdsSchema = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })
@@ -25,6 +26,8 @@ export const SharedRepositoryRecord = PurgeIdsSchema.extend({
   /** Tags whose commits an operator chose. Only these overrule what a replica has frozen. */
   accepted: z.array(z.string()),
   renamedTo: renamedRepositoryAddressSchema.optional(),
+  /** As of the last update at any replica. Only for reports. */
+  moved: storedMovedTagsSchema.optional(),
   bundle: z
     .object({
       digest: storedSha256Schema,
@@ -81,6 +84,18 @@ export class SharedGitTagStore {
   async rename(address: RepositoryAddress, renamedTo: RepositoryAddress | undefined): Promise<void> {
     const change = (current = EMPTY_SHARED_REPOSITORY_RECORD): SharedRepositoryRecord => ({ ...current, renamedTo })
     await this.#parts.store.records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change)
+  }
+
+  /** Records the tags that the origin has moved, so that every replica can report them. */
+  async writeMoves(address: RepositoryAddress, moved: readonly MovedTag[]): Promise<void> {
+    const change = (current?: SharedRepositoryRecord) => current && { ...current, moved: [...moved] }
+    await this.#parts.store.records.update(getRepositoryRecordKey(address), SharedRepositoryRecord, change)
+  }
+
+  /** Leaves out a move that was recorded late, after an operator had accepted it. */
+  async readMoves(address: RepositoryAddress): Promise<MovedTag[]> {
+    const { moved = [], releases } = await this.read(address)
+    return moved.filter(({ tag, offered }) => Object.hasOwn(releases, tag) && releases[tag] !== offered)
   }
 
   /** Adds the tags that the bucket lacks, and replaces `accepted`. `seen` is the record that the update began with. */

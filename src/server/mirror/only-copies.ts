@@ -9,7 +9,7 @@ import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
-import { type ProviderReleaseId, parseItemName, toPackageId } from '../cache/item-name.ts'
+import { formatReleaseId, type ProviderReleaseId, parseItemName, toPackageId } from '../cache/item-name.ts'
 import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { ProviderReleaseRecord } from './providers/release-record.ts'
@@ -100,6 +100,15 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
       log.warn({ address, err }, 'could not read which versions an origin has replaced')
       return false
     }
+  }
+
+  /**
+   * Like `isReplaced`, for a release that only other replicas have recorded.
+   * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
+   */
+  async isSharedReleaseReplaced(id: ProviderReleaseId): Promise<boolean> {
+    const release = await this.#parts.store.release(id)
+    return await this.isReplaced(formatReleaseId(id), Object.values(release?.platforms ?? {}))
   }
 
   /**

@@ -106,7 +106,7 @@ const SUBJECTS: Record<string, Subject> = {
         sources: { canFetch: () => true },
         usage: { touch() {} },
         health: { repositoryFetched() {}, repositoryFailed() {} },
-        movedTags: { read: async () => [], write: async () => undefined },
+        metadata: { get: async () => undefined, set: async () => undefined },
         isAllowed: () => true,
         shutdown: new AbortController().signal,
         now: clock.now,

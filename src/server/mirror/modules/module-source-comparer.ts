@@ -21,11 +21,18 @@ export interface ModuleSourceComparerParts {
   readonly log: Log
 }
 
+/** What a source offered instead of the cached archive with the digest `held`. `at` is in milliseconds since 1970. */
+export interface ModuleSourceChange {
+  readonly at: number
+  readonly held: string
+  readonly offered: string
+}
+
 /** Compares a cached version with what its source offers now. Follows a branch, and reports any other change. */
 export class ModuleSourceComparer {
   readonly #parts: ModuleSourceComparerParts
   /** Tags that were found to point to another commit, and archives that a parent has replaced. */
-  readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
+  readonly #moved = new LRUCache<string, ModuleSourceChange>({ max: 1_000 })
   /** The digest of the parent's archive that each version was last compared with. */
   readonly #compared = new LRUCache<string, string>({ max: 1_000 })
 
@@ -58,7 +65,7 @@ export class ModuleSourceComparer {
     if (isSame || revision.moving) this.forget(id)
     if (isSame) return cached
     if (revision.moving) return await fetcher.follow(id, { cached, location }, request)
-    this.#moved.set(name, { at: now(), offered })
+    this.#moved.set(name, { at: now(), held: cached.state.digest, offered })
     observer.releaseChanged(name)
     const fields = { module: name, held: revision.commit, offered, heldSource, source: describeModuleSource(location) }
     log.error(fields, 'the tag of a module was moved at its origin; the cached commit stays')
@@ -77,7 +84,7 @@ export class ModuleSourceComparer {
   }
 
   /** The last seen commit of a cached version's tag, if the tag was moved. Does not query the origin. */
-  movedTag(id: ModuleVersionId): { readonly at: number; readonly offered: string } | undefined {
+  movedTag(id: ModuleVersionId): ModuleSourceChange | undefined {
     return this.#moved.peek(formatModuleVersionId(id))
   }
 
@@ -136,7 +143,7 @@ export class ModuleSourceComparer {
       if (!hasErrorCode(error, 'ACCEPT_REQUIRED')) throw error
       // The next check has the digest to report.
       if (offered === undefined) return cached
-      this.#moved.set(name, { at: now(), offered })
+      this.#moved.set(name, { at: now(), held, offered })
       this.#compared.set(name, offered)
       observer.releaseChanged(name)
       const message = 'the parent has replaced the files of a module; the cached ones stay until "refresh --accept"'

@@ -3,7 +3,7 @@ import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
 import type { RepositoryCaseResolver } from './repository-case-resolver.ts'
 import type { RepositoryUpdater, RepositoryUpdaterParts } from './repository-updater.ts'
 
-export interface RepositoryParts extends Omit<RepositoryUpdaterParts, 'observer' | 'health' | 'movedTags'> {
+export interface RepositoryParts extends Omit<RepositoryUpdaterParts, 'observer' | 'health' | 'metadata'> {
   readonly updates: RepositoryUpdater
   readonly caseResolver: Pick<RepositoryCaseResolver, 'resolve'>
   readonly usage: Pick<ItemUsageTracker, 'touch' | 'of'>

@@ -3,6 +3,7 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type {
   GitRepositoryStore,
   IncomingGitBundle,
+  MovedTag,
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
@@ -40,6 +41,8 @@ export interface RepositorySyncStrategy {
    * @throws MirrorError `BUCKET_*`
    */
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
+  /** The moved tags that any replica has noticed. Empty during a bucket outage. */
+  listSharedMoves?(address: RepositoryAddress): Promise<MovedTag[]>
   /** Replaces the usual lifetime of refs and 404s. */
   readonly freshForMs?: number
   /** Throws unless clients may have the copy. `failure` is that of the last fetch. */

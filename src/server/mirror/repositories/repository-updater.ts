@@ -5,17 +5,16 @@ import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { SingleFlight, type SingleFlightHandle } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { maxEntries } from '../../../base/max-entries.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
+import type { MetadataCache } from '../../store/metadata-cache.ts'
 import type {
   IncomingGitBundle,
-  MovedTag,
   RepositoryHealthRecorder,
   RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
 import { repositoryNotServedError } from '../view.ts'
-import type { MovedTagCache } from './moved-tag-cache.ts'
+import { type LastRepositoryUpdate, LastUpdateTracker } from './last-update-tracker.ts'
 import type {
   RepositoryFetchRequest,
   RepositorySyncStrategy,
@@ -37,7 +36,7 @@ const MAX_WANTED = 64
 
 export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly source: RepositorySyncStrategy
-  readonly movedTags: MovedTagCache
+  readonly metadata: MetadataCache
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
   readonly health: RepositoryHealthRecorder
@@ -45,18 +44,6 @@ export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
-}
-
-/** The last update of a repository in this process. */
-export interface LastRepositoryUpdate {
-  /** Milliseconds since 1970. */
-  readonly at: number
-  /** As of the last update that succeeded. */
-  readonly moved: readonly MovedTag[]
-  readonly overruled: readonly string[]
-  readonly failure?: MirrorError | undefined
-  /** The update failed, or it came from a mirror whose own copy is stale. */
-  readonly isStale?: boolean | undefined
 }
 
 /** Everything that changes cached repositories. The changes of one repository run one after another. */
@@ -73,17 +60,24 @@ export class RepositoryUpdater {
   readonly #repackLimit = new ConcurrencyLimit(MAX_REPACKS)
   /** What clients want the next update of a repository to fetch. */
   readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
-  readonly #last = new LRUCache<string, LastRepositoryUpdate>(maxEntries(10_000))
+  readonly #last: LastUpdateTracker
   readonly #drained = new AbortController()
   readonly #stop: AbortSignal
 
   constructor(parts: RepositoryUpdaterParts) {
     this.#parts = parts
+    this.#last = new LastUpdateTracker(parts.metadata)
     this.#stop = AbortSignal.any([parts.shutdown, this.#drained.signal])
   }
 
+  /** The last update in this process. */
   last(address: RepositoryAddress): LastRepositoryUpdate | undefined {
-    return this.#last.get(formatRepositoryAddress(address))
+    return this.#last.peek(formatRepositoryAddress(address))
+  }
+
+  /** Like `last`, but also knows what outlives a restart. Never rejects. */
+  readLast(address: RepositoryAddress): Promise<LastRepositoryUpdate> {
+    return this.#last.read(formatRepositoryAddress(address))
   }
 
   /** Starts a `fetch`, or joins the one that an earlier call started. In that case, the next one fetches `wanted`. */
@@ -163,7 +157,7 @@ export class RepositoryUpdater {
   /** See `RepositorySyncStrategy.purge`. */
   async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
     return await this.#runExclusive(address, async () => {
-      await this.#forget(address)
+      await this.#last.forget(formatRepositoryAddress(address), { keepsMoved: !options.forget })
       return await this.#parts.source.purge(address, options)
     })
   }
@@ -176,7 +170,7 @@ export class RepositoryUpdater {
   /** Catches up with what an operator did at another replica. The next client causes an update. */
   async sync(address: RepositoryAddress): Promise<void> {
     await this.#runExclusive(address, async () => {
-      await this.#forget(address)
+      await this.#last.forget(formatRepositoryAddress(address), { keepsMoved: false })
       await this.#parts.source.sync?.(address)
     })
   }
@@ -202,12 +196,6 @@ export class RepositoryUpdater {
     return this.#flights.hasClient(name) || this.#restoring.hasClient(name)
   }
 
-  async #forget(address: RepositoryAddress): Promise<void> {
-    const name = formatRepositoryAddress(address)
-    this.#last.delete(name)
-    await this.#parts.movedTags.write(name, [])
-  }
-
   async #runExclusive<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
     const done = this.#parts.space.use(address, () => this.#serial.run(formatRepositoryAddress(address), change))
     this.#running.add(done)
@@ -218,27 +206,20 @@ export class RepositoryUpdater {
     address: RepositoryAddress,
     run: () => Promise<RepositoryUpdateResult>,
   ): Promise<RepositoryUpdateResult> {
-    const { space, movedTags, isAllowed, now, log } = this.#parts
+    const { gitStore, space, isAllowed, now, log } = this.#parts
     if (!isAllowed(address)) throw repositoryNotServedError(address)
     const name = formatRepositoryAddress(address)
     return await this.#runExclusive(address, async () => {
       const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
       try {
         const updated = await run().finally(() => space.measure(address))
-        this.#last.set(name, {
-          at: now(),
-          moved: updated.moved,
-          overruled: updated.overruled,
-          isStale: updated.isStale,
-        })
-        await movedTags.write(name, updated.moved)
+        await this.#last.succeeded(name, updated, now())
         this.#report(name, updated, before)
         this.#repack(address)
         return updated
       } catch (error) {
         const failure = isMirrorError(error) ? error : undefined
-        const moved = this.last(address)?.moved ?? (await movedTags.read(name))
-        this.#last.set(name, { ...before, moved, at: now(), failure, isStale: true })
+        await this.#last.failed(name, { failure, isCached: await gitStore.has(address) }, now())
         if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
           log.warn({ repository: name, err: error }, 'could not update a git repository')
         throw error

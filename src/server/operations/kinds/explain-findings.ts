@@ -1,6 +1,9 @@
 import type { ExplainFinding } from '../../../admin-api/explain.ts'
-import type { MirrorError } from '../../../base/errors.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
+
+const BUCKET_WAIT_MS = 1_500
 
 type FindingLabel = Pick<ExplainFinding, 'about' | 'part'>
 
@@ -60,6 +63,15 @@ export function getDamagedCacheFileRemedy(source: FetchSource): string {
   return source === 'none'
     ? 'import it again from an export without --after, because a sealed mirror fetches nothing'
     : 'it is fetched again on the next request'
+}
+
+/** The result of `lookup`, or false if a fleet's bucket does not give it soon. Items are explained in an outage too. */
+export async function isKnownAsRepublished(lookup: Promise<boolean>): Promise<boolean> {
+  if (!(await settledWithin(lookup, BUCKET_WAIT_MS))) return false
+  return await lookup.catch((error: unknown) => {
+    if (isMirrorError(error) && error.code.startsWith('BUCKET_')) return false
+    throw error
+  })
 }
 
 const MAX_NAMED_VERSIONS = 10

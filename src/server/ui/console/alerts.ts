@@ -1,28 +1,24 @@
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { MirrorStatistics, OriginState } from '../../../admin-api/inventory.ts'
 import type { Job } from '../../../admin-api/jobs.ts'
-import { VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
-import { isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
-import { formatCountWithNoun } from '../format.ts'
+import { formatAsSentence, formatCountWithNoun } from '../format.ts'
 import type { ConsoleAlert } from './console-alert.ts'
-import { readConsoleItemFromForm } from './console-item.ts'
-import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
+import { buildConsoleUrl, type ConsolePageContext } from './console-page.ts'
+import { findItemAlerts } from './item-alerts.ts'
 import { countJobFailures } from './job-pages.ts'
 import { listLastingFailures } from './lasting-failures.ts'
-import { getErrorCodeRemedy } from './rejections.ts'
 
 const RECENT_MS = 24 * HOUR_MS
 
 export type OverviewPageData = DeepReadonly<{
   statistics: MirrorStatistics
   origins: OriginState[]
-  rejections: RejectedRequestSummary[]
   jobs: Job[]
   /** The parts of the page that could not be read, such as `jobs`. */
   unreadable: string[]
-}>
+}> & { readonly rejections: readonly RejectedRequestSummary[] }
 
 /** Lists what needs attention, failures first. A full cache is normal, unless it makes downloads fail. */
 export async function findConsoleAlerts(
@@ -35,12 +31,11 @@ export async function findConsoleAlerts(
     ...checkRejectedReload(reload),
     ...origins.flatMap(checkOriginHealth),
     ...origins.flatMap(checkSigningKey),
-    ...checkStorage(recent),
     ...damagedPinSets.map(toDamagedPinSetAlert),
     ...listLastingFailures(context, statistics),
     ...checkUnreadableParts(unreadable),
     ...checkPendingRestart(reload),
-    ...(await checkVerificationFailures(context, recent)),
+    ...(await findItemAlerts(context, recent)),
     ...checkLatestJobs(jobs, context.now),
     ...accessWarnings.map(toAccessRuleAlert),
   ]
@@ -83,12 +78,6 @@ function checkSigningKey({ host, key }: DeepReadonly<OriginState>): ConsoleAlert
     : [{ severity: 'bad', title: `${host} cannot serve new provider versions`, text }]
 }
 
-function checkStorage(rejections: DeepReadonly<RejectedRequestSummary[]>): ConsoleAlert[] {
-  const failure = rejections.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
-  if (failure === undefined) return []
-  return [{ severity: 'bad', title: 'Storage failed in the last 24 hours', text: failure.message }]
-}
-
 function toDamagedPinSetAlert(name: string): ConsoleAlert {
   const text = 'Nothing is evicted until you create the set again, or delete it with "terramirror pin delete".'
   return { severity: 'bad', title: `The pin set ${name} is damaged`, text }
@@ -105,41 +94,19 @@ function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): 
   return [{ severity: 'warn', title: 'Changed settings need a restart', text: reload.needsRestart.join(', ') }]
 }
 
-async function checkVerificationFailures(
-  context: ConsolePageContext,
-  rejections: DeepReadonly<RejectedRequestSummary[]>,
-): Promise<ConsoleAlert[]> {
-  const failures = rejections.filter(({ code }) => (VERIFICATION_ERROR_CODES as readonly string[]).includes(code))
-  const latestByItem = new Map(failures.sort((a, b) => a.lastAt - b.lastAt).map((each) => [each.item, each]))
-  const alerts: ConsoleAlert[] = []
-  for (const [item, { code, lastAt }] of latestByItem) {
-    const isChanged = code === 'RELEASE_CHANGED'
-    if (isChanged && (await isReplaced(context, item, lastAt))) continue
-    alerts.push({
-      severity: isChanged ? 'warn' : 'bad',
-      title: `${stripDefaultOrigin(context, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
-      text: isChanged
-        ? 'Clients get only the first copy, as far as it is cached. Ask the publisher why it changed.'
-        : `Clients did not get it. ${getErrorCodeRemedy(code)}`,
-      link: { label: 'See why', href: buildConsoleUrl('item', { q: item }) },
-    })
-  }
-  return alerts
-}
-
-/** Only the latest finished job of each kind counts. `jobs` must be sorted newest first. */
+/** Only the latest job of each kind that has a result counts. `jobs` must be sorted newest first. */
 function checkLatestJobs(jobs: DeepReadonly<Job[]>, now: number): ConsoleAlert[] {
-  const finished = jobs.filter(({ finishedAt }) => finishedAt)
+  const finished = jobs.filter((job) => job.finishedAt && (job.state !== 'cancelled' || countJobFailures(job) > 0))
   const alerts: ConsoleAlert[] = []
   for (const [job] of Map.groupBy(finished, ({ kind }) => kind).values()) {
     if (job === undefined || now - Date.parse(job.finishedAt ?? '') > RECENT_MS) continue
     const failures = countJobFailures(job)
-    if (failures === 0 && (job.succeeded || job.state === 'cancelled')) continue
+    if (failures === 0 && job.succeeded) continue
     const cause = failures > 0 ? `${formatCountWithNoun(failures, 'item')} of ${job.progress.total} failed` : undefined
     alerts.push({
       severity: 'warn',
       title: `The last ${job.kind} job had failures`,
-      text: job.reason ?? cause ?? 'not everything is covered',
+      text: `${formatAsSentence(job.reason ?? cause ?? 'not everything is covered')} Fix the cause, and run it again.`,
       link: { label: 'See job', href: buildConsoleUrl('job', { id: job.id }) },
     })
   }
@@ -148,13 +115,4 @@ function checkLatestJobs(jobs: DeepReadonly<Job[]>, now: number): ConsoleAlert[]
 
 function toAccessRuleAlert(text: string): ConsoleAlert {
   return { severity: 'warn', title: 'An access rule may not work as intended', text }
-}
-
-/** True if an operator has purged the first copy or accepted the new files since the change was noticed. */
-async function isReplaced(context: ConsolePageContext, item: string, noticedAt: number): Promise<boolean> {
-  const subject = await readConsoleItemFromForm(context, new URLSearchParams({ q: item })).catch(() => undefined)
-  return (
-    subject?.kind !== 'repository' &&
-    subject?.cached.items.filter(isCatalogItemCached).every(({ cachedAt }) => cachedAt >= noticedAt) === true
-  )
 }

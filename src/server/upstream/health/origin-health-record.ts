@@ -27,8 +27,7 @@ export class OriginHealthRecord {
     this.#postponedUntil = 0
   }
 
-  failed(error: MirrorError, repository = WHOLE_ORIGIN): void {
-    const at = this.#now()
+  failed(error: MirrorError, repository = WHOLE_ORIGIN, at = this.#now()): void {
     this.#lastError = { at: toIsoTime(at), error: error.message, code: error.code }
     this.forget(repository)
     this.#failures.set(repository, this.#lastError)

@@ -29,7 +29,7 @@ function createUpdater(
       space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
       source: { fetch: change, import: change, purge: change, restore: change, publish: change, sync: change },
       health: { repositoryFetched() {} },
-      movedTags: { read: async () => [], write: async () => undefined },
+      metadata: { get: async () => undefined, set: async () => undefined },
       isAllowed: () => true,
       shutdown: new AbortController().signal,
       now: Date.now,
