@@ -138,6 +138,17 @@ describe('unpinning', () => {
     expect(await send('unpin', { q: WIDGET })).toMatch(/^ Unpinned/)
     expect(await listPins()).toEqual([])
   })
+
+  test('is offered for a pinned version that is not cached, and a second pin is audited as no change', async () => {
+    const q = `${WIDGET} 9.0.0`
+    await send('pin', { q, set: 'later' })
+    expect(await send('pin', { q, set: 'later' })).toContain('was already in the set')
+    expect((await readAudit()).slice(0, 2).map(({ unchanged }: { unchanged?: true }) => unchanged)).toEqual([
+      true,
+      undefined,
+    ])
+    expect((await open('item', q)).html).toContain('href="unpin')
+  })
 })
 
 describe('forms', () => {

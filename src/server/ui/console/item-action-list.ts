@@ -6,7 +6,7 @@ import { buildConsoleUrl, type ConsolePageContext } from './console-page.ts'
 /** Offers the actions that can have an effect on the item. */
 export function renderItemActionList(
   { catalog }: ConsolePageContext,
-  { nameWithRef, cached }: ConsoleItem,
+  { name, nameWithRef, cached }: ConsoleItem,
 ): HtmlMarkup {
   const pinned = cached.items.filter((item) => catalog.isPinned(item)).length
   const offer = (label: string, text: string) =>
@@ -15,7 +15,7 @@ export function renderItemActionList(
 ${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
 ${!catalog.isSealed(cached) && offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
 ${pinned < cached.items.length && offer('Pin', 'Protects it from eviction and purge.')}
-${pinned > 0 && offer('Unpin', 'Allows it to be evicted and purged again.')}
+${(pinned > 0 || catalog.isPinned({ name })) && offer('Unpin', 'Allows it to be evicted and purged again.')}
 ${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}
 </ul>`
 }

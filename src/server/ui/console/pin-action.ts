@@ -22,10 +22,18 @@ export const pinItemAction: ItemAction = {
     const set = PinSetName.safeParse(form.get('set')).data
     if (set === undefined) throw createInvalidRequestError([`set: expected ${NAME_RULE}`])
     audit.details.options = { pin: set }
-    await pins.edit(set, (items) => [...items, name], audit)
+    let wasListed = false
+    const add = (items: readonly string[]) => {
+      wasListed = items.includes(name)
+      return [...items, name]
+    }
+    await pins.edit(set, add, audit)
+    if (wasListed) audit.details.unchanged = true
     return renderActionResultPage(
       `Pinned ${stripDefaultOrigin(context, name)}`,
-      [`It is in the set “${set}”.`],
+      [
+        html`It ${wasListed ? 'was already' : 'is now'} in the set <a href="${buildConsoleUrl('pin-set', { name: set })}">${set}</a>.`,
+      ],
       buildConsoleUrl('item', { q: name }),
     )
   },

@@ -25,8 +25,8 @@ export const refreshItemAction: ItemAction = {
       return renderActionResultPage(`Refreshed ${name}`, listRefreshEffects(context, subject, result), back)
     } catch (error) {
       const { title, effects } = explainFailure(context, subject, error)
-      context.report(error)
-      return { ...renderActionResultPage(`${name} ${title}`, effects, back), status: 409 }
+      const { status } = context.report(error)
+      return { ...renderActionResultPage(`${name} ${title}`, effects, back), status }
     }
   },
 }
