@@ -115,6 +115,9 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
       await person.page.getByRole('link', { name: 'Sign in with your company account' }).click()
       await person.page.getByRole('button', { name: 'Continue' }).click()
       await person.page.getByText('rita@acme.example matches the identity red-team, which has no admin role').waitFor()
+      expect((await requestAdmin(mirror, '/audit?who=rita')).json.items).toMatchObject([
+        { who: 'rita@acme.example', identity: 'red-team', action: 'authenticate', code: 'ROLE_INSUFFICIENT' },
+      ])
       await person.page.goto(`${mirror.url}docs/`)
       await person.page.getByRole('link', { name: 'Sign out' }).click()
       await person.page.getByRole('heading', { name: 'Sign in to this mirror' }).waitFor()

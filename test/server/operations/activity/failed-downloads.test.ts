@@ -11,6 +11,7 @@ import { moduleDownloadPath, requestModuleVersions } from '../../../fixtures/mod
 import type { TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { publishModuleFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { downloadMetadataPath, resolveMirrorLink } from '../../../fixtures/registry-client.ts'
+import { startReleaseSite, type TestReleaseSite } from '../../../fixtures/release-site.ts'
 import { startSidecarOf } from '../../../fixtures/sidecar.ts'
 import { BASE_ENV } from '../../../programs.ts'
 import { createIdentityConfig, TestJwtSigningKey } from '../../access/issuer.ts'
@@ -23,19 +24,21 @@ const issuer = new TestJwtSigningKey()
 const openFleet = useFleetS3Server('memory')
 let testbed: GitTestbed
 let origin: TestOrigin
+let site: TestReleaseSite
 let mirror: TestMirror
 
 const job = (repository: string) => ({ headers: { authorization: `Bearer ${issuer.jwt({ repository })}` } })
 const authAt = (at: TestOrigin) => ({
   auth: { anonymous: 'all', identities: [createIdentityConfig(at, { name: 'ci', policy: 'all' })] },
-  policies: { all: { providers: {}, modules: {}, git: {} } },
+  policies: { all: { providers: {}, modules: {}, git: {}, programs: {} } },
 })
 
 beforeAll(async () => {
   testbed = opened.use(await GitTestbed.open())
   origin = testbed.origin
   issuer.publishAt(origin)
-  const { now: _, ...options } = testbed.options(authAt(origin))
+  site = opened.use(await startReleaseSite())
+  const { now: _, ...options } = testbed.options({ ...authAt(origin), programs: site.programs })
   mirror = opened.use(await startMirror(options))
 }, 60_000)
 afterAll(() => opened.disposeAsync())
@@ -124,6 +127,15 @@ test("a pipeline's failed module download is no use, and its successful download
   origin.withdrawModule(module)
   expect(await download(link)).toBe(false)
   await expect.poll(() => listUsers(module)).toEqual(['acme/one'])
+})
+
+test("a pipeline's failed download of a program is no use", async () => {
+  const { archive, sums } = await site.publish('tofu', '1.8.0')
+  await mirror.request(sums, job('acme/one'))
+  expect(await listUsers('tofu')).toEqual(['acme/one'])
+  site.files.set(archive, Buffer.from('tampered'))
+  expect(await download(archive, mirror, job('acme/one'))).toBe(false)
+  await expect.poll(() => listUsers('tofu')).toEqual([])
 })
 
 test('a git fetch that fails is no use, but a list of refs alone is', async () => {

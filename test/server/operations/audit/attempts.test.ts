@@ -44,6 +44,18 @@ test.each([
   expect(await search({ target })).toMatchObject([{ who: 'read', result: 'refused', target }])
 })
 
+test('a purge that the console denies names its item', async () => {
+  await reader.post('purge', { q: 'a.example/b/g 4.0.0' })
+  expect((await reader.open('audit?target=a.example/b/g')).text).toMatch(
+    /Tried to purge a\.example\/b\/g 4\.0\.0.*Refused/,
+  )
+})
+
+test('a sign-in to the console without a role is recorded', async () => {
+  await signInToConsole(mirror, getTestToken('metrics'))
+  expect((await reader.open('audit?who=metrics')).text).toContain('Tried to sign in without the role read or write')
+})
+
 test('a denied request leaves no password in the audit log', async () => {
   const path = '/repositories?address=git::https://me:planted@a.example/b/secret'
   await requestAdmin(mirror, path, { method: 'DELETE', token: getTestToken('read') })
@@ -101,7 +113,8 @@ test('a search counts every wrong token at once, but not a check that sends none
   const headers = { [DIAGNOSTIC_REQUEST_HEADER]: '1' }
   for (const token of ['wrong-1', 'wrong-2', null, 'wrong-3'])
     expect((await requestAdmin(mirror, '/stats', { token, headers })).status).toBe(401)
-  expect((await search({ action: 'authenticate' })).map(({ attempts }) => attempts)).toEqual([2, 1])
+  const entries = await search({ action: 'authenticate' })
+  expect(entries.flatMap(({ attempts }) => attempts ?? [])).toEqual([2, 1])
 })
 
 test.each(['a minute later', 'at shutdown'])('the last attempts without a token are written %s', async (when) => {
