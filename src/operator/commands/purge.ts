@@ -1,23 +1,17 @@
 import { type Command, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PurgeResult } from '../../admin-api/changes.ts'
-import { API_PATH_SEGMENT_BY_KIND, type CachedRepository } from '../../admin-api/inventory.ts'
+import { API_PATH_SEGMENT_BY_KIND } from '../../admin-api/inventory.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { assertCanPrompt, promptForConfirmation } from '../../command-line/terminal/confirmation.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
-import { formatTimeAgo } from '../../command-line/terminal/time-format.ts'
 import type { AdminClient } from '../api/client.ts'
 import { AdminApiError } from '../api/errors.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
-import {
-  listMatchingCachedItems,
-  type MatchingCachedItems,
-  nothingCachedError,
-  resolveItemArgumentOrigin,
-} from '../cached-items.ts'
+import { listMatchingCachedItems, nothingCachedError, resolveItemArgumentOrigin } from '../cached-items.ts'
 import { warnIfPurgeIgnoresPinSets } from '../damaged-pin-sets.ts'
-import { printUsageScope } from '../fleet-usage.ts'
+import { printFleetDownloads } from '../fleet-usage.ts'
 import { formatItemArgument, type ItemArgument, parseItemArgument } from '../item-argument.ts'
 import {
   checkRepositoryArgument,
@@ -139,8 +133,9 @@ async function purgeRepository(command: Command, address: string, options: Optio
   await warnIfPurgeIgnoresPinSets(client)
   if (!yes) {
     const own = await findCachedRepository(client, address)
-    const shared = own.replica === undefined ? undefined : await findCachedRepository(client, address, 'fleet')
-    if (shared !== undefined) printFleetDownloads(shared)
+    const isFleet = own.replica !== undefined
+    const shared = isFleet ? await findCachedRepository(client, address, 'fleet').catch(() => undefined) : undefined
+    if (isFleet) printFleetDownloads(shared)
     const size = prettyBytes((shared?.items[0] ?? own.items[0])?.size ?? 0)
     const also = forget ? ', and forget the commits of its release tags' : ''
     if (!(await promptForConfirmation(client.name, `Remove ${address}, ${size}${also}?`)))
@@ -178,28 +173,11 @@ async function choosePath(
     ? `${name} from the bucket and all replicas`
     : `${pluralize(items.length, 'item')} of ${name}, ${size}`
   const also = forget ? ', including their checksums and signatures' : ''
-  if (!yes && isFleet) printFleetDownloads(await listMatchingCachedItems(client, item, { scope: 'fleet' }))
+  if (!yes && isFleet)
+    printFleetDownloads(await listMatchingCachedItems(client, item, { scope: 'fleet' }).catch(() => undefined))
   if (!yes && !(await promptForConfirmation(client.name, `Remove ${what}${also}?`)))
     throw new CommandError('nothing was removed')
   return toApiPath(item, origin)
-}
-
-/** `list` at this replica may not have shown the items at all. */
-function printFleetDownloads({
-  items,
-  usageLagSeconds,
-}: Pick<MatchingCachedItems, 'usageLagSeconds'> & {
-  readonly items: readonly Pick<CachedRepository, 'hits' | 'lastUsedAt'>[]
-}): void {
-  const hits = items.reduce((sum, item) => sum + item.hits, 0)
-  const lastUsedAt =
-    items
-      .flatMap((item) => item.lastUsedAt ?? [])
-      .sort()
-      .at(-1) ?? null
-  if (hits > 0)
-    printNotice(`clients downloaded it ${pluralize(hits, 'time')}; it was last used ${formatTimeAgo(lastUsedAt)}`)
-  printUsageScope({ usageLagSeconds }, { json: false })
 }
 
 function toApiPath({ kind, path, version, platform }: ItemArgument, origin: string): readonly string[] {

@@ -282,7 +282,7 @@ test('a sealed replica does not explain an item that only the bucket has as unav
   await cacheWidgetInBucket(fleet, holder, '1.0.0')
   for (const item of [WIDGET_PROVIDER, `${WIDGET_PROVIDER}@1.0.0`, `${NET_MODULE}@1.0.0`]) {
     const { stdout } = await runAdminCommand(empty, 'explain', `${REGISTRY_HOST}/${item}`)
-    expect(stdout).toMatch(/is served|clients get it if the bucket has it/)
+    expect(stdout).toContain(item.startsWith(NET_MODULE) ? 'clients get it if the bucket has it' : 'is served')
     expect(stdout).not.toMatch(/is not available|cannot install/)
   }
 })

@@ -1,8 +1,10 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { readAdminToken } from '../../fixtures/admin-client.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { isPseudoTerminalAvailable, runInPseudoTerminal } from '../../operator/pseudo-terminal.ts'
 import { createTokenConfig, getTestToken } from '../access/two-teams.ts'
 import { signInToConsole } from '../ui/console-client.ts'
 import { extractMainText, fetchHtmlPage } from '../ui/visit.ts'
@@ -37,7 +39,7 @@ async function openConsole(replica: TestReplica) {
   const { open, post } = await signInToConsole(replica, getTestToken('oncall'))
   return {
     read: async (page: string, q?: string) => (await open(q ? `${page}?q=${encodeURIComponent(q)}` : page)).text,
-    purge: async (q: string) => extractMainText((await post('purge', { q })).text),
+    purge: async (q: string, options = {}) => extractMainText((await post('purge', { q, ...options })).text),
   }
 }
 
@@ -104,6 +106,12 @@ describe('a replica at which no client has requested what another replica served
     expect(json.stderr).toContain('usage covers only the replica')
   })
 
+  test.runIf(isPseudoTerminalAvailable())('purge names the downloads at all replicas before it asks', async () => {
+    const env = { TERRAMIRROR_ADMIN_TOKEN: await readAdminToken(idle) }
+    await using terminal = runInPseudoTerminal(['purge', WIDGET, '1.0.0', '--server', idle.adminUrl], env)
+    await terminal.waitFor(/downloaded it 6 times.*can lack the last minute.*Remove /s)
+  })
+
   test("a pin set counts the bucket's archives, each of them once", async () => {
     expect(await pages.read('pin-set?name=base')).toContain('Protects 1 cached archive')
     const set = await expectAdminSuccess(idle, 'PUT /pins/all', { items: [WIDGET] })
@@ -119,6 +127,10 @@ describe('a replica at which no client has requested what another replica served
   test.each([`${WIDGET} 1.0.0`, `${WIDGET} 3.0.0`, MODULE])('a purge of %s frees what it previewed', async (name) => {
     const [, size] = /Deletes 1 archive \((.+?)\)/.exec(await pages.read('purge', name)) ?? []
     expect(await pages.purge(name)).toContain(`Deleted 1 archive and freed ${size}.`)
+  })
+
+  test('a purge that only forgets checksums says so', async () => {
+    expect(await pages.purge(`${WIDGET} 1.0.0`, { forget: 'on' })).toContain('Forgot the checksums of')
   })
 
   test('says that its figures are old while the bucket cannot be read, and stops when it can', async () => {

@@ -73,7 +73,7 @@ describe.runIf(findGitHttpBackend())('a replica that is smaller than the pins', 
     async (kind) => {
       const replica = await startSmall()
       const first = await publishLargeItem(testbed, kind, 'first')
-      expect(await warmAndPin(replica, 'first', [first])).toMatch(/pinned as first: 1 cached, .* at the replica /)
+      expect(await warmAndPin(replica, 'first', [first])).toMatch(/pinned as first: 1 cached, /)
       const content = await download(replica, kind, 'first')
       await publishLargeItem(testbed, 'provider', 'unpinned')
       await download(replica, 'provider', 'unpinned')

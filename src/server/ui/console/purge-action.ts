@@ -29,25 +29,23 @@ export const purgeItemAction: ItemAction = {
     )
     const { items, size } = unpinned
     const pinned = cached.items.length - items.length
-    const kept = pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`
-    const bucketFailure = renderBucketFailureNotice(catalog)
-    if (items.length === 0) return { effects: ['There is no archive to delete.', kept, bucketFailure], button: false }
+    const usage = items.length > 0 ? await describeUsage(context, subject, unpinned) : []
     return {
       effects: [
         `Deletes ${formatArchiveCount(items.length)} (${prettyBytes(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
-        kept,
-        ...(await describeUsage(context, subject, unpinned)),
+        pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
+        ...usage,
         catalog.isSealed(cached)
           ? 'This mirror is sealed, so clients cannot get them until you import them again.'
           : 'The next client waits until they are fetched again.',
-        bucketFailure,
+        renderBucketFailureNotice(catalog),
       ],
       options: renderCheckbox(
         'forget',
         'Forget the checksums too',
         'The mirror then accepts whatever files the origin has next time.',
       ),
-      button: `Purge ${formatArchiveCount(items.length)}`,
+      button: items.length > 0 && `Purge ${formatArchiveCount(items.length)}`,
       isDangerous: true,
     }
   },
