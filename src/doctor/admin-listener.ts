@@ -1,28 +1,17 @@
 import { lstat, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
-import { z } from 'zod'
-import { MirrorStatistics } from '../admin-api/inventory.ts'
+import { listProblems, type OperatorProblem, ProblemStatistics } from '../admin-api/problems.ts'
 import { getErrorMessage } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { sendHttpRequest } from '../base/net/http-transport.ts'
 import type { AdminListenAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { getLocalListenerRequestOptions } from '../server/startup/health-check.ts'
+import { DIAGNOSTIC_REQUEST_HEADER } from '../terraform/protocol/diagnostic-request.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 import { diagnosePortAvailable } from './public-listener.ts'
-
-const CacheStatsSchema = MirrorStatistics.pick({
-  damagedPinSets: true,
-  failedPinSets: true,
-  isFullOfPins: true,
-  failingDownloadHosts: true,
-  inventoryError: true,
-})
-const ReloadStatsSchema = z.object({
-  reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
-})
 
 /**
  * Checks that the admin API requires and accepts its token, and reports what the mirror says about itself. If the
@@ -71,8 +60,7 @@ async function checkWhileRunning(
       const response = await sendHttpRequest(target, { headers, signal })
       return { status: response.statusCode, body: await json(response).catch(() => undefined) }
     }
-    // This leaves a denied request in the audit log and the metrics.
-    const withoutToken = await request()
+    const withoutToken = await request({ [DIAGNOSTIC_REQUEST_HEADER]: '1' })
     const withToken = await request({ authorization: `Bearer ${token}` })
     if (withoutToken.status !== 401) {
       return report.problem(
@@ -82,7 +70,7 @@ async function checkWhileRunning(
     }
     if (withToken.status !== 401) {
       const responds = report.ok(`it responds on ${location}, and only with the token`)
-      return [responds, ...checkLastReload(withToken.body), ...checkCache(withToken.body)]
+      return [responds, ...checkStatistics(withToken.body)]
     }
     const setting = env.TERRAMIRROR_ADMIN_TOKEN ? 'admin.token or TERRAMIRROR_ADMIN_TOKEN' : 'admin.token'
     const source = configured === undefined ? file : setting
@@ -114,54 +102,19 @@ async function checkSocketDirectory(path: string, report: DoctorFindingFactory):
   return report.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-/** Reports what the `/stats` response says about pins, downloads and unreadable records. */
-function checkCache(statistics: unknown): DoctorFinding[] {
-  const report = createDoctorFindingFactory('cache')
-  const {
-    damagedPinSets = [],
-    failedPinSets = [],
-    isFullOfPins,
-    failingDownloadHosts = [],
-    inventoryError,
-  } = CacheStatsSchema.safeParse(statistics).data ?? {}
-  const findings = damagedPinSets.map((name) =>
-    report.warning(
-      `the pin set "${name}" is damaged, so nothing is evicted`,
-      'Replace it with "terramirror pin set", or use "terramirror pin delete".',
-    ),
-  )
-  for (const { name, job } of failedPinSets) {
-    const remedy = `"terramirror jobs show ${job}" names the cause. Fix it and warm the set again, or delete the set.`
-    findings.push(report.warning(`the last warm of the pin set "${name}" failed, so the set may lack items`, remedy))
-  }
-  if (isFullOfPins) {
-    const remedy =
-      'Delete a set that "terramirror pin list" shows, remove old only copies with "terramirror purge --unpinned --unused-for 90d", or give the cache more space.'
-    const text = 'pinned items and only copies fill the cache, so other items are evicted at once or fail to download'
-    findings.push(report.warning(text, remedy))
-  }
-  for (const { host, error } of failingDownloadHosts) {
-    const remedy = "Check that host's status page, and your firewall. Meanwhile, only its cached items install."
-    findings.push(report.warning(`downloads from ${host} are failing: ${error}`, remedy))
-  }
-  if (inventoryError !== undefined)
-    findings.push(report.warning(inventoryError, 'Check the owner and mode of that path. The mirror keeps retrying.'))
-  return findings
+/** Reports what the `/stats` response says about the last reload and the cache. The bucket has a check of its own. */
+function checkStatistics(body: unknown): DoctorFinding[] {
+  const statistics = ProblemStatistics.safeParse(body).data ?? {}
+  const problems = listProblems(statistics).filter(({ source }) => source !== 'bucketError')
+  const findings = problems.map(toFinding)
+  if (statistics.reload?.error !== null) return findings
+  const reloaded = `the mirror reloaded its configuration at ${statistics.reload.at}`
+  return [createDoctorFindingFactory('reload').ok(reloaded), ...findings]
 }
 
-/** Reports the last reload from the `/stats` response. Empty if there has been no reload. */
-function checkLastReload(statistics: unknown): DoctorFinding[] {
-  const report = createDoctorFindingFactory('reload')
-  const reload = ReloadStatsSchema.safeParse(statistics).data?.reload
-  if (reload === undefined) return []
-  const { at, error, needsRestart } = reload
-  const result =
-    error === null
-      ? report.ok(`the mirror reloaded its configuration at ${at}`)
-      : report.problem(
-          `the mirror rejected its configuration at ${at}, and still uses the previous tokens and policies: ${error}`,
-          'Correct any mistake, then send SIGHUP or restart the mirror.',
-        )
-  if (needsRestart.length === 0) return [result]
-  return [result, report.warning(`changes to ${needsRestart.join(', ')} are not in effect yet`, 'Restart the mirror.')]
+/** Only a rejected configuration fails `doctor`, because the mirror might not start with it. */
+function toFinding({ source, severity, title, cause, remedy }: OperatorProblem): DoctorFinding {
+  const report = createDoctorFindingFactory(source === 'reload' ? 'reload' : 'cache')
+  const text = cause === undefined ? title : `${title}: ${cause}`
+  return source === 'reload' && severity === 'bad' ? report.problem(text, remedy) : report.warning(text, remedy)
 }

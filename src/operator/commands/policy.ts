@@ -10,6 +10,10 @@ const EXAMPLES = [
   'terramirror policy payments --days 30    a named policy, together with the global policy',
 ]
 
+/** A client does not tell the mirror which version it was looking for in a list. */
+const LIST_CAVEAT =
+  'It may still leave a locked version out of a version list: check with "terramirror explain ADDRESS VERSION"'
+
 const columns: readonly TextTableColumn<PolicyHiddenItem>[] = [
   { title: 'ITEM', cell: ({ item }) => item },
   { title: 'LAST REQUESTED', cell: ({ lastRequestedAt }) => formatTimeAgo(lastRequestedAt) },
@@ -31,7 +35,7 @@ export function definePolicyCommand(command: Command): void {
         query: { policy, days, limit: 500 },
         schema: PolicyHiddenItemPage,
       })
-      const empty = `the policy hides nothing that clients requested in the last ${days} days`
+      const empty = `the policy hides no item that clients fetched or requested by name in the last ${days} days. ${LIST_CAVEAT}`
       await printPaginatedList(pages, { json, all: true, columns, empty })
     },
   )

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { PinSetName } from '../../../admin-api/changes.ts'
-import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
+import { describeDamagedPinSet } from '../../../admin-api/problems.ts'
 import { KeyedMutex } from '../../../base/concurrency/keyed-mutex.ts'
 import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import { MirrorError } from '../../../base/errors.ts'

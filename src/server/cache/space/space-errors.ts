@@ -1,5 +1,5 @@
 import prettyBytes from 'pretty-bytes'
-import { describeDamagedPinSet } from '../../../admin-api/damaged-pin-set.ts'
+import { describeDamagedPinSet } from '../../../admin-api/problems.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { DiskSpaceLimits, DiskSpaceUsage } from './space-limits.ts'
 

@@ -1,6 +1,7 @@
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { MirrorStatistics, OriginState } from '../../../admin-api/inventory.ts'
 import type { Job } from '../../../admin-api/jobs.ts'
+import { listProblems, type OperatorProblem } from '../../../admin-api/problems.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import { formatAsSentence, formatCountWithNoun } from '../format.ts'
@@ -8,7 +9,6 @@ import type { ConsoleAlert } from './console-alert.ts'
 import { buildConsoleUrl, type ConsolePageContext } from './console-page.ts'
 import { findItemAlerts } from './item-alerts.ts'
 import { countJobFailures } from './job-pages.ts'
-import { listLastingFailures } from './lasting-failures.ts'
 
 const RECENT_MS = 24 * HOUR_MS
 
@@ -25,16 +25,13 @@ export async function findConsoleAlerts(
   context: ConsolePageContext,
   { statistics, origins, rejections, jobs, unreadable }: OverviewPageData,
 ): Promise<ConsoleAlert[]> {
-  const { reload, accessWarnings = [], damagedPinSets = [] } = statistics
+  const { accessWarnings = [] } = statistics
   const recent = rejections.filter(({ lastAt }) => context.now - lastAt < RECENT_MS)
   const alerts = [
-    ...checkRejectedReload(reload),
+    ...listProblems(statistics).map((problem) => toProblemAlert(context, problem)),
     ...origins.flatMap(checkOriginHealth),
     ...origins.flatMap(checkSigningKey),
-    ...damagedPinSets.map(toDamagedPinSetAlert),
-    ...listLastingFailures(context, statistics),
     ...checkUnreadableParts(unreadable),
-    ...checkPendingRestart(reload),
     ...(await findItemAlerts(context, recent)),
     ...checkLatestJobs(jobs, context.now),
     ...accessWarnings.map(toAccessRuleAlert),
@@ -42,10 +39,20 @@ export async function findConsoleAlerts(
   return alerts.sort((a, b) => Number(b.severity === 'bad') - Number(a.severity === 'bad'))
 }
 
-function checkRejectedReload(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {
-  if (!reload?.error) return []
-  const title = 'The last configuration change was rejected, so the previous tokens and policies still apply'
-  return [{ severity: 'bad', title, text: reload.error }]
+function toProblemAlert(context: ConsolePageContext, problem: OperatorProblem): ConsoleAlert {
+  const { severity, title, cause, remedy } = problem
+  const text = cause === undefined ? remedy : `${formatAsSentence(cause)} ${remedy}`
+  const link = findProblemLink(context, problem)
+  return { severity, title: title.replace(/^./, (letter) => letter.toUpperCase()), text, ...(link && { link }) }
+}
+
+function findProblemLink(
+  { mirrorUrl }: ConsolePageContext,
+  { source, job, runbook }: OperatorProblem,
+): ConsoleAlert['link'] {
+  if (job !== undefined) return { label: 'See job', href: buildConsoleUrl('job', { id: job }) }
+  if (source === 'isFullOfPins') return { label: 'See pin sets', href: 'pins' }
+  return runbook === undefined ? undefined : { label: 'What to do', href: `${mirrorUrl}docs/monitoring.md#${runbook}` }
 }
 
 /** Spells out the prefixes of `OriginState.host`. */
@@ -78,20 +85,10 @@ function checkSigningKey({ host, key }: DeepReadonly<OriginState>): ConsoleAlert
     : [{ severity: 'bad', title: `${host} cannot serve new provider versions`, text }]
 }
 
-function toDamagedPinSetAlert(name: string): ConsoleAlert {
-  const text = 'Nothing is evicted until you create the set again, or delete it with "terramirror pin delete".'
-  return { severity: 'bad', title: `The pin set ${name} is damaged`, text }
-}
-
 function checkUnreadableParts(parts: readonly string[]): ConsoleAlert[] {
   if (parts.length === 0) return []
   const title = `The ${new Intl.ListFormat('en').format(parts)} could not be read`
   return [{ severity: 'bad', title, text: 'This page is incomplete.' }]
-}
-
-function checkPendingRestart(reload: DeepReadonly<MirrorStatistics['reload']>): ConsoleAlert[] {
-  if (!reload?.needsRestart.length) return []
-  return [{ severity: 'warn', title: 'Changed settings need a restart', text: reload.needsRestart.join(', ') }]
 }
 
 /** Only the latest job of each kind that has a result counts. `jobs` must be sorted newest first. */

@@ -11,7 +11,7 @@ import {
   stripDefaultOrigin,
 } from './console-page.ts'
 import { findStandingFailure, hasSucceededSince } from './recorded-failure.ts'
-import { getErrorCodeRemedy } from './rejections.ts'
+import { findRemedy } from './rejections.ts'
 
 /** Each check reads records, in a fleet from the bucket. The alerts of older items stay unchecked. */
 const MAX_CHECKED_ITEMS = 50
@@ -50,7 +50,7 @@ async function checkStorage(
   return {
     severity: 'bad',
     title: `Storage failed for ${stripDefaultOrigin(context, failure.item)}`,
-    text: `${formatAsSentence(failure.message)} ${getErrorCodeRemedy(failure.code)} Then install or warm the item.`,
+    text: `${formatAsSentence(failure.message)} ${findRemedy(context, failure)} Then install or warm the item.`,
     link: { label: 'See item', href: buildConsoleUrl('item', { q: failure.item }) },
   }
 }
@@ -72,14 +72,15 @@ async function checkVerification(
   }
 }
 
-function toVerificationAlert(context: ConsolePageContext, { item, code }: RejectedRequestSummary): ConsoleAlert {
+function toVerificationAlert(context: ConsolePageContext, failure: RejectedRequestSummary): ConsoleAlert {
+  const { item, code } = failure
   const name = stripDefaultOrigin(context, item)
   const link = { label: 'See why', href: buildConsoleUrl('item', { q: item }) }
   if (code !== 'RELEASE_CHANGED') {
-    const text = `Clients did not get it. ${getErrorCodeRemedy(code)}`
+    const text = `Clients did not get it. ${findRemedy(context, failure)}`
     return { severity: 'bad', title: `${name} failed verification`, text, link }
   }
-  const text = 'Clients get only the first copy, as far as it is cached. Ask the publisher why it changed.'
+  const text = `Clients get only the first copy, as far as it is cached. ${findRemedy(context, failure)}`
   return { severity: 'warn', title: `${name} was republished with different content`, text, link }
 }
 

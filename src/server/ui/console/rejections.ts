@@ -1,50 +1,14 @@
 import { html } from 'hono/html'
-import { AUTHENTICATION_ERROR_CODES } from '../../../base/errors.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-page.ts'
 import { renderLogMessageAsHtml } from './message.ts'
+import { getRemedy } from './remedies.ts'
 
 const ROWS = 10
 const DETAILED_ROWS = 50
-
-/** What an operator can do, by error code. The first match counts. */
-const REMEDIES: readonly (readonly [RegExp, string])[] = [
-  [/^RELEASE_CHANGED/, 'Ask the publisher why. If the new files are right, refresh the item and replace them.'],
-  [
-    /^SIGNATURE_REQUIRED/,
-    'If its registry signs nothing, set “signatures: addIfMissing” for that origin. Otherwise, ask the publisher.',
-  ],
-  [/^(?:SIGNATURE|KEY)_/, 'Ask the publisher which key is right. Until then, use another version.'],
-  [
-    /^(?:CHECKSUM|ARCHIVE_UNSAFE|MODULE_INVALID)/,
-    'Tell the publisher, and use another version. Refresh the item once it is fixed.',
-  ],
-  [/^PLATFORM_NOT_FOUND/, 'Use a version that is published for this platform.'],
-  [/_NOT_FOUND$|^NO_\w+_SERVICE|^INVALID_ADDRESS/, 'Check the address and version in the caller’s configuration.'],
-  [/^NOT_CACHED/, 'Export it from a mirror that is online, and import it here.'],
-  [
-    /^ORIGIN_NOT_ALLOWED/,
-    'Add it to “origins” or “git”, and to the caller’s policy, if it should be served. “origins” must then list the public registries too.',
-  ],
-  [/^UPSTREAM_RATE_LIMITED/, 'Wait, or give the mirror a token for that host.'],
-  [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
-  [/^ISSUER_UNAVAILABLE/, 'Check the token’s issuer with “terramirror doctor”.'],
-  [/^LINK_/, 'Have the caller run the command again.'],
-  [
-    new RegExp(`^(?:${AUTHENTICATION_ERROR_CODES.join('|')})`),
-    'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
-  ],
-  [
-    /^STORAGE_/,
-    'Check the disk and its free space. If the cache is full, delete a pin set, or raise “archives.maxSize” and restart.',
-  ],
-  [/^BUCKET_/, 'Check the bucket with “terramirror doctor”.'],
-  [/^CONFIGURATION_FILE_INVALID/, 'The project must add this platform to its lock file.'],
-  [/^OVERLOADED/, 'Have the caller try again. If it happens often, add a replica.'],
-]
 
 /**
  * Shows rejections with their callers, cause and remedy: one row per item and code, most recent first. `isDetailed`
@@ -87,21 +51,14 @@ export function renderRejectedRequestsTable(
       cell: ({ message: text, token, code, requestId }) =>
         html`${renderLogMessageAsHtml(text)} ${token && renderLogMessageAsHtml(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
-    { title: 'What to do', style: 'what', cell: remedyFor },
+    { title: 'What to do', style: 'what', cell: (rejection) => findRemedy(context, rejection) },
   ])
   return html`${list}${rows.length > size && renderPager(context.url, formatCountWithNoun(rows.length, 'cause'), page)}`
 }
 
-function remedyFor({ code, rule, token }: RejectedRequestSummary): string {
-  if (token !== undefined)
-    return code === 'TOKEN_EXPIRED'
-      ? 'Have the job request its token right before the command, or raise “leeway” of the identity.'
-      : 'If this caller should have access, correct its token or “auth.identities”.'
-  if (rule === 'minimumAge') return 'Wait, or use an older version.'
-  if (rule !== undefined) return 'Use something that the policy allows, or change the policy.'
-  return getErrorCodeRemedy(code)
-}
-
-export function getErrorCodeRemedy(code: string): string {
-  return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Error codes”.'
+/** What an operator can do at this mirror, which may be sealed or a sidecar. */
+export function findRemedy({ catalog, operations }: ConsolePageContext, rejection: RejectedRequestSummary): string {
+  const [address = ''] = rejection.item.split(' ')
+  const entry = catalog.buildEntry(address, [])
+  return getRemedy(rejection, { isSealed: catalog.isSealed(entry), hasParent: operations.hasParent(entry.origin) })
 }

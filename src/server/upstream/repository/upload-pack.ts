@@ -6,13 +6,13 @@ import { createOfflineGitEnvironment } from './local-git.ts'
 
 /** Git's error messages for a repository with damaged files. */
 const DAMAGE =
-  / is corrupt|inflate: data stream error|packfile \S+ (?:claims|does not match|signature)|is not a GIT packfile|unable to read (?:tree |object )?[0-9a-f]{40}/
+  / is corrupt|inflate: data stream error|packfile \S+ (?:claims|does not match|signature)|is not a GIT packfile|too short to be a packfile|non-monotonic index|index file \S+ is too small|unable to read (?:tree |object )?[0-9a-f]{40}/
 const MAX_TAIL = 4_096
 
 /**
- * Implements `GitRepositoryStore.serveUploadPack` for the bare repository in a directory. If git reports damaged files,
- * `onDamage` is called before the response ends. It returns whether the damage is real, because git also echoes what a
- * client has sent.
+ * Implements `GitRepositoryStore.serveUploadPack` for the bare repository in a directory. If git fails in a way that
+ * damage can cause, `onDamage` is called before the response ends. It returns whether the damage is real, because a
+ * client can cause such a failure too.
  */
 export async function runGitUploadPack(
   directory: string,
@@ -38,7 +38,8 @@ export async function runGitUploadPack(
   }
   if (first.done === true) {
     const { code, stderr } = await git.exit
-    if (code !== 0 && DAMAGE.test(stderr) && (await onDamage())) return undefined
+    // Git has too many messages for damage, so a check of the files decides whether the request was at fault.
+    if (code !== 0 && !signal.aborted && (await onDamage())) return undefined
     if (code !== 0 && body !== undefined)
       throw new MirrorError(
         'REQUEST_INVALID',

@@ -2,7 +2,7 @@ import { mkdir, mkdtemp, readFile, rm, truncate, writeFile } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { beforeEach, expect, test } from 'vitest'
-import { describeDamagedPinSet } from '../../../../src/admin-api/damaged-pin-set.ts'
+import { describeDamagedPinSet } from '../../../../src/admin-api/problems.ts'
 import { silentLog } from '../../../../src/base/log.ts'
 import { PinSetStore } from '../../../../src/server/cache/pins/pin-set-store.ts'
 import { cacheFullError } from '../../../../src/server/cache/space/space-errors.ts'

@@ -68,8 +68,8 @@ describe('explaining a provider', () => {
   it('reports a provider that was never requested, without querying the origin', async () => {
     const { explainWidget, upstream } = await createExplainer()
     await upstream.publish('1.0.0')
-    expect((await explainWidget()).summary).toMatch(/was not requested recently.*no version is cached/)
-    expect((await explainWidget('1.0.0')).summary).toMatch(/is unknown: no client has requested it/)
+    expect((await explainWidget()).summary).toMatch(/was not requested here recently.*no version is cached/)
+    expect((await explainWidget('1.0.0')).summary).toMatch(/is unknown: it is not cached/)
     expect(upstream.requests).toEqual([])
   })
 
