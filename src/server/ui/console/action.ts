@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import type { HtmlMarkup } from '../code-block.ts'
-import type { HtmlContent } from '../elements.ts'
+import { type HtmlContent, renderBreakableName } from '../elements.ts'
 import { type ConsolePageContext, type RenderedConsolePage, renderPostForm } from './console-page.ts'
 import { createFormIdField } from './sent-forms.ts'
 
@@ -40,7 +40,7 @@ export function renderConfirmationPage(
   { title, effects, options, action, fields, button, isDangerous, back }: ConfirmationPageOptions,
 ): RenderedConsolePage {
   const cancel = typeof back === 'string' ? html`<a href="${back}">Cancel</a>` : back
-  const content = html`<h1>${title}</h1>${bullets(effects)}${options}
+  const content = html`<h1>${renderBreakableName(title)}</h1>${bullets(effects)}${options}
 <p class="row">${button && html`<button class="${isDangerous ? 'danger' : 'primary'}">${button}</button>`} ${cancel}</p>
 ${button && html`<p><small>This is recorded in the audit log.</small></p>`}`
   return { title, main: html`<div class="confirm">${renderActionForm(context, { action, fields }, content)}</div>` }
@@ -66,7 +66,7 @@ export function renderActionResultPage(
 ): RenderedConsolePage {
   return {
     title,
-    main: html`<div class="confirm"><h1>${title}</h1>${bullets(effects)}<p><a class="button" href="${back}">Back to the item</a></p></div>`,
+    main: html`<div class="confirm"><h1>${renderBreakableName(title)}</h1>${bullets(effects)}<p><a class="button" href="${back}">Back to the item</a></p></div>`,
   }
 }
 
