@@ -42,7 +42,11 @@ export const STUB_CACHE_PARTS = {
 
 export const STUB_ORIGIN_HEALTH_PARTS = { listOtherOrigins: () => [], parentOf: noop, getSigningKeyStatus: noop }
 
-export const STUB_REQUEST_RECORDER_PARTS = { history: { ended: noop, repeated: noop }, isInHouse: () => false }
+export const STUB_REQUEST_RECORDER_PARTS = {
+  history: { ended: noop, repeated: noop },
+  isInHouse: () => false,
+  countDownloads: () => 0,
+}
 
 export const STUB_PIN_SET_PARTS = {
   fleet: undefined,

@@ -13,6 +13,8 @@ export interface ResponseMetricBatch {
   readonly bytes: number
   /** The bytes that an origin would have sent in place of one response. */
   readonly originBytes?: number
+  /** True if the response is an archive or a repository that a client has downloaded before. */
+  readonly isRepeatedDownload?: boolean
   /** The duration of one response, from the request to the last byte. */
   readonly seconds: number
   /** Address of the requested provider. */
@@ -31,6 +33,7 @@ export class ServedRequestMetrics {
   readonly #seconds: Histogram<'route' | 'outcome'>
   readonly #bytes: Counter<'route'>
   readonly #originBytes: Counter
+  readonly #savedBytes: Counter
   readonly #downloads: Counter<'outcome'>
   readonly #staleSeconds: Histogram<'route'>
   readonly #providers: ProviderMetrics | undefined
@@ -61,6 +64,11 @@ export class ServedRequestMetrics {
       help: 'Bytes sent to clients that origins would have sent without the mirror. An uncompressed copy counts with the size of its original.',
       registers,
     })
+    this.#savedBytes = new Counter({
+      name: 'terramirror_saved_bytes_total',
+      help: 'Bytes that origins did not have to send again: each download of an archive or git repository after its first.',
+      registers,
+    })
     this.#downloads = new Counter({
       name: 'terramirror_archive_downloads_total',
       help: 'Downloads of provider archives by clients. The outcome is miss if the download needed the origin, and otherwise hit.',
@@ -80,14 +88,14 @@ export class ServedRequestMetrics {
   }
 
   /** Totals since startup. Only responses with a cache outcome count in `answers`. */
-  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; originBytes: number }> {
+  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; savedBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
       const outcome = 'outcome' in labels ? String(labels.outcome) : 'none'
       if (outcome !== 'none') answers[outcome] = (answers[outcome] ?? 0) + value
     }
-    const originBytes = sumMetricSeries(await this.#originBytes.get())
-    return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), originBytes }
+    const savedBytes = sumMetricSeries(await this.#savedBytes.get())
+    return { answers, sentBytes: sumMetricSeries(await this.#bytes.get()), savedBytes }
   }
 
   async providerDownloads(): Promise<{ hits: number; misses: number }> {
@@ -106,6 +114,7 @@ export class ServedRequestMetrics {
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
     this.#originBytes.inc(originBytes * times)
+    if (response.isRepeatedDownload) this.#savedBytes.inc(originBytes * times)
     for (let index = 0; index < times; index += 1) this.#seconds.observe({ route, outcome }, seconds)
     if (staleForMs !== undefined) this.#staleSeconds.observe({ route }, staleForMs / 1_000)
     // Clients can invent providers, so errors do not count.

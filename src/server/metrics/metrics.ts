@@ -22,7 +22,7 @@ export interface MetricTotals {
   readonly answers: Readonly<Record<string, number>>
   readonly providerDownloads: { readonly hits: number; readonly misses: number }
   readonly sentBytes: number
-  /** What origins would have sent, less what they did send. Negative if the mirror fetched more than clients used. */
+  /** What origins would have sent for each download of an archive or a repository after its first. */
   readonly savedBytes: number
   readonly receivedBytes: number
   readonly evictions: { readonly items: number; readonly bytes: number }
@@ -60,13 +60,10 @@ export class Metrics {
   /** Totals since the start, for display. */
   async totals(): Promise<MetricTotals> {
     await this.#update()
-    const { originBytes, ...sent } = await this.clients.totals()
-    const receivedBytes = await this.upstream.receivedBytes()
     return {
-      ...sent,
+      ...(await this.clients.totals()),
       providerDownloads: await this.clients.providerDownloads(),
-      receivedBytes,
-      savedBytes: originBytes - receivedBytes,
+      receivedBytes: await this.upstream.receivedBytes(),
       evictions: await this.storage.evictions(),
     }
   }

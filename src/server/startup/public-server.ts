@@ -54,6 +54,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     metrics,
     history,
     isInHouse: (host) => mirror.inHouse.has(host),
+    countDownloads: (item) => mirror.usage.of(item).hits,
   })
   const responseCache = new HotResponseCache(recorder)
   const socketFastPath = new SocketFastPath({

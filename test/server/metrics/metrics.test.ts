@@ -114,8 +114,10 @@ describe('Metrics.totals', () => {
   it('the totals sum all series of each metric, including batched responses', async () => {
     const subject = create()
     const response = { route: '/a', status: 200, seconds: 0, bytes: 10 } as const
-    subject.onRead(() => subject.clients.count({ ...response, outcome: 'hit', originBytes: 9, times: 2 }))
-    subject.clients.count({ ...response, route: '/b', outcome: 'miss', times: 1 })
+    subject.onRead(() =>
+      subject.clients.count({ ...response, outcome: 'hit', originBytes: 9, isRepeatedDownload: true, times: 2 }),
+    )
+    subject.clients.count({ ...response, route: '/b', outcome: 'miss', originBytes: 9, times: 1 })
     subject.clients.count({ ...response, status: 404, outcome: undefined, times: 1 })
     for (const host of ['a.example', 'b.example']) subject.upstream.received(host, 7)
     for (const reason of ['unused', 'orphan'] as const) subject.storage.evicted({ reason, bytes: 5 })
@@ -123,7 +125,7 @@ describe('Metrics.totals', () => {
       answers: { hit: 2, miss: 1 },
       providerDownloads: { hits: 0, misses: 0 },
       sentBytes: 40,
-      savedBytes: 4,
+      savedBytes: 18,
       receivedBytes: 14,
       evictions: { items: 2, bytes: 10 },
     })

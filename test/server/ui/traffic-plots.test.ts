@@ -22,3 +22,8 @@ test("an older release's hours show their saved bytes, and have no part in the h
     `25% of provider downloads were cache hits since ${formatMonthAndDay(NOW)}`,
   )
 })
+
+test("the saved total is the sum of its bars, also if an older release's hours are negative", () => {
+  const hours = [-15e6, 2e6, 3e6].map((savedBytes, day) => ({ ...OLD_HOUR, at: day * 24 * HOUR_MS, savedBytes }))
+  expect(renderMonth(...hours)).toMatch(/5 MB not downloaded again.*: 2 MB.*: 3 MB/s)
+})

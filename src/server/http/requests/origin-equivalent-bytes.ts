@@ -16,3 +16,19 @@ export function countOriginEquivalentBytes(response: SentResponse, isInHouse: (h
   const isOwnRoute = route.endsWith('/hashes/:platform') || route.startsWith('/v1/client/')
   return hasOrigin && !isError && !isOwnRoute ? Math.round(bytes * originSizeRatio) : 0
 }
+
+/**
+ * True if a response is a download of an item, but not the first. The first saves nothing, whether the origin sent the
+ * item for this request or for a warm. `countDownloads` includes this download.
+ */
+export function isRepeatedDownload(
+  { fields, outcome }: Pick<RequestLogContext, 'fields' | 'outcome'>,
+  countDownloads: (item: string) => number,
+): boolean {
+  // Other clients may have joined the fetch that this request started.
+  if (outcome === 'miss') return false
+  const { provider, module, program, repository, version, platform } = fields
+  if (repository !== undefined) return countDownloads(`git::https://${repository}`) > 1
+  if (module !== undefined) return countDownloads(`${module} ${version}`) > 1
+  return platform !== undefined && countDownloads(`${provider ?? program} ${version} ${platform}`) > 1
+}

@@ -54,7 +54,8 @@ function measure(hours: readonly HourlyTraffic[]): Omit<Point, 'label'> {
   const downloads = sum('providerHits') + sum('providerMisses')
   return {
     hitRate: downloads === 0 ? undefined : sum('providerHits') / downloads,
-    savedBytes: Math.max(0, sum('savedBytes')),
+    // Hours that an older release stored can be negative, because it subtracted what was warmed.
+    savedBytes: hours.reduce((total, { savedBytes }) => total + Math.max(0, savedBytes), 0),
   }
 }
 

@@ -102,33 +102,37 @@ describe('saved traffic', () => {
     expect(await equivalent(mirror)).toBe(0)
   })
 
-  test('stats, the console and the metrics agree, and subtract what was warmed', async () => {
+  test('stats, the console and the metrics agree that each download after the first is saved, whatever was warmed', async () => {
     await origin.publish({ provider: 'acme/large', version: '1.0.0', archiveBytes: 500_000 })
+    await origin.publish({ provider: 'acme/unused', version: '1.0.0', archiveBytes: 1_500_000 })
     await using mirror = await startMirror({ origin })
     await requestAdmin(mirror, '/warm?wait=true', {
       method: 'POST',
-      body: { providers: [{ source: `${HOST}/acme/large` }] },
+      body: { providers: [{ source: `${HOST}/acme/large` }, { source: `${HOST}/acme/unused` }] },
     })
     const browser = await signInToConsole(mirror, await readAdminToken(mirror))
-    let sent = 0
+    let [sent, size] = [0, 0]
     for (let each = 0; each < 3; each++) {
       sent += (await mirror.index('acme/large')).body.length
-      sent += (await mirror.archive('acme/large', '1.0.0', 'linux_amd64')).body.length
+      size = (await mirror.archive('acme/large', '1.0.0', 'linux_amd64')).body.length
+      sent += size
+      await expect.poll(() => equivalent(mirror)).toBe(sent)
     }
-    await expect.poll(() => equivalent(mirror)).toBe(sent)
-    const { savedBytes, receivedBytes } = (await requestAdmin(mirror, '/stats')).json
-    expect([savedBytes, Math.round(savedBytes / 500_000)]).toEqual([sent - receivedBytes, 2])
+    const { savedBytes } = (await requestAdmin(mirror, '/stats')).json
+    expect([savedBytes, valueIn(await mirror.metrics(), 'terramirror_saved_bytes_total')]).toEqual([2 * size, 2 * size])
     expect((await browser.open('')).text).toContain(`${prettyBytes(savedBytes)} not downloaded again`)
     expect((await browser.open('')).text).toContain('100% of provider downloads')
   })
 
-  test.runIf(hasPrograms('git'))('a clone counts with its pack', async () => {
+  test.runIf(hasPrograms('git'))('a clone counts with its pack, and the second clone is saved', async () => {
     await using testbed = await GitTestbed.open()
     await testbed.publish('net', { 'main.tf': randomBytes(50_000).toString('hex') })
     await using mirror = await testbed.start()
     await testbed.clone(mirror, 'net')
     await expect.poll(() => equivalent(mirror)).toBeGreaterThan(50_000)
-    expect((await requestAdmin(mirror, '/stats')).json.savedBytes).toBeLessThan(10_000)
+    expect((await requestAdmin(mirror, '/stats')).json.savedBytes).toBe(0)
+    await testbed.clone(mirror, 'net')
+    await expect.poll(async () => (await requestAdmin(mirror, '/stats')).json.savedBytes).toBeGreaterThan(50_000)
   })
 })
 
