@@ -16,6 +16,7 @@ import { renderCatalogPage } from '../ui/catalog/catalog-pages.ts'
 import { OIDC_AUDIENCE_PLACEHOLDER } from '../ui/ci-section.ts'
 import { renderManualPage } from '../ui/manual-pages.ts'
 import { type PublicSiteInfo, renderPublicSignInPage } from '../ui/public-layout.ts'
+import type { SetupPageOrigin } from '../ui/served-section.ts'
 import { createSetupPageRenderer } from '../ui/setup-page.ts'
 import type { CacheSizeTotals } from '../ui/status-line.ts'
 import type { CallerPolicyView } from './access-control.ts'
@@ -30,7 +31,13 @@ export function createPublicPages(
   const { config, version, inventory, catalog, git } = mirror
   const { stored } = mirror.space.blobs
   const origins = () =>
-    Object.entries(config.origins).map(([host, { verification }]) => ({ host, signatures: verification.signatures }))
+    Object.entries(config.origins).map(
+      ([host, { verification, filesystem, keys }]): SetupPageOrigin => ({
+        host,
+        signatures: verification.signatures,
+        ...(filesystem !== undefined && { inHouseSigner: keys === undefined ? 'mirror' : 'publisher' }),
+      }),
+    )
   const usage = (): CacheSizeTotals => ({
     packages: inventory.isComplete ? inventory.count('provider') : undefined,
     isReplica: config.shared !== undefined,
