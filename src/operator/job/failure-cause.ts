@@ -7,6 +7,7 @@ const COMPARED_LENGTH = 300
 const MAX_CAUSES = 20
 
 const UNEVALUATED_SUBJECT = /^.*? cannot be evaluated: /
+const ADDRESS_WITH_CONSTRAINT = /^(\S+)(?: (?:latest|[~<>=!]+|\d[\w.+-]*,?))+: /
 const ERROR_CODE_AT_END = /\([A-Z_]+\)$/
 const HOST = /^\W*(?:git::)?(?:\w+:\/\/)?([^/.:]*[.:][^/]*)\//
 const VERSION = /^\W*v?\d+\.\d+(?:\.\d+)?(?:[-+][\w.+-]*)?\W*$/
@@ -21,13 +22,17 @@ interface Failure {
 
 /** Equal for failures that differ only in their items, such as all those of an outage. Hosts set causes apart. */
 export function identifyCause({ reason = '', code, remedy }: Failure): string {
-  const words = reason.replace(UNEVALUATED_SUBJECT, '').split(/\s+/)
+  const words = reason.replace(UNEVALUATED_SUBJECT, '').replace(ADDRESS_WITH_CONSTRAINT, omitConstraint).split(/\s+/)
   return JSON.stringify([words.flatMap(omitItemName).join(' ').slice(0, COMPARED_LENGTH), code, remedy])
 }
 
 /** Equal for failures that have the same error code and remedy, even if their details differ. */
 function identifyKind({ reason = '', code = ERROR_CODE_AT_END.exec(reason)?.[0], remedy }: Failure): string {
   return JSON.stringify([code, remedy])
+}
+
+function omitConstraint(subject: string, address: string): string {
+  return address.includes('/') ? `${address}: ` : subject
 }
 
 function omitItemName(word: string): string[] {

@@ -43,6 +43,13 @@ async function warmFiles(files: Record<string, string>, ...args: string[]) {
   return await warm(directory.path, ...args)
 }
 
+test('a registry that is not allowed is explained once, whatever the constraints are', async () => {
+  const constraints = ['1.0.0', '~> 1.0', '>= 1, < 2', '>= 0']
+  const providers = constraints.map((version, index) => ({ source: `one.example.test/acme/p${index}`, version }))
+  const { stdout } = await warmFiles({ 'main.tf': requireProviders(providers) })
+  expect(count(stdout, 'ORIGIN_NOT_ALLOWED'), stdout).toBe(1)
+})
+
 describe.each([
   ['a registry that is not allowed', 'one.example.test/acme', 'ORIGIN_NOT_ALLOWED'],
   ['a misspelled namespace', `${REGISTRY_HOST}/acne`, 'PROVIDER_NOT_FOUND'],
