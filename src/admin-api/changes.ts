@@ -137,7 +137,10 @@ export const PinSetPage = createPaginatedSchema(PinSet).extend({
 
 /** `POST /verify`: starts a job that rehashes the cache. */
 export const VerifyCacheRequest = z.strictObject({
-  /** Only items whose name starts with this. Empty means everything, including orphans and dangling records. */
+  /**
+   * Only items whose name starts with this. A complete version or platform matches no longer one. Empty means
+   * everything, including orphans and dangling records.
+   */
   prefix: z.string().max(600).prefault(''),
   /** Fetch damaged items again, and remove orphans and dangling records. */
   repair: z.boolean().prefault(true),

@@ -27,6 +27,13 @@ export const WarmedGitRef = z.object({
 })
 export type WarmedGitRef = z.infer<typeof WarmedGitRef>
 
+/**
+ * The archives and git repositories that a verification found intact, or repaired. Any other is a failed item. The
+ * repair of a version's checksums or signatures counts too.
+ */
+export const VerifiedArchiveCounts = z.object({ intact: z.int(), repaired: z.int() })
+export type VerifiedArchiveCounts = z.infer<typeof VerifiedArchiveCounts>
+
 /** One item that a job processes. */
 export const JobItem = z.object({
   /** Such as `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64` or `registry.terraform.io/a/b/c 1.0.0`. */
@@ -41,6 +48,8 @@ export const JobItem = z.object({
   totalBytes: adminApiByteCountSchema.optional(),
   /** Set for a git repository, once the job is done. */
   refs: z.array(WarmedGitRef).optional(),
+  /** This item's part of the job's `archives`. */
+  archives: VerifiedArchiveCounts.optional(),
 })
 export type JobItem = z.infer<typeof JobItem>
 
@@ -120,6 +129,8 @@ export const Job = z.object({
   }),
   /** How many items had each outcome so far. */
   outcomes: z.record(JobItemOutcome, z.int()),
+  /** Set once a verify job has checked an item. Older jobs have none. */
+  archives: VerifiedArchiveCounts.optional(),
   /** Set once a warm job has processed all its items. */
   coverage: WarmCoverage.optional(),
 })
@@ -131,6 +142,9 @@ export const JobWithItems = Job.extend({
   /** The first 500 items that a warm job fetched or found cached. Set on the first page, once the job has ended. */
   cached: z.array(z.string()).optional(),
 })
+
+/** `GET /jobs`. `succeeded` selects the ended jobs with that verdict. A canceled job has not succeeded. */
+export const JobsQuery = paginationQuerySchema.extend({ succeeded: z.enum(['true', 'false']).optional() })
 
 /** `GET /jobs` */
 export const JobListResponse = createPaginatedSchema(Job)

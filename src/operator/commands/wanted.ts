@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { z } from 'zod'
 import { WantedList } from '../../admin-api/wanted.ts'
+import { pluralize } from '../../base/plural.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson, printNotice } from '../../command-line/terminal/output.ts'
@@ -38,6 +39,22 @@ export function defineWantedCommand(command: Command): void {
       else await print(lines)
       if (options.clear || dismissed.length > 0)
         await client.request({ method: 'DELETE', path: ['wanted'], body: { lines }, schema: z.unknown() })
+      else if (!options.json) printUncertainties(list)
     },
   )
+}
+
+/** Prints to standard error, so that the list stays valid for `warm`. */
+function printUncertainties({ items, listedWithoutFetch = [] }: WantedList): void {
+  const guesses = items.filter(({ isGuess }) => isGuess).length
+  if (guesses > 0)
+    printNotice(
+      `the version is a guess in ${pluralize(guesses, 'line')}, because no client named one; --json marks each`,
+    )
+  if (listedWithoutFetch.length > 0) {
+    const count = pluralize(listedWithoutFetch.length, 'item')
+    printNotice(
+      `clients listed the versions of ${count} and fetched none, so a version may be missing; --json names them`,
+    )
+  }
 }

@@ -1,4 +1,5 @@
 import type { Job, JobItem, JobItemOutcome } from '../../admin-api/jobs.ts'
+import { describeVerifiedItem, summarizeVerification } from '../../admin-api/verify-summary.ts'
 
 /** The operations that have an outcome for each item. */
 export type JobOrImportKind = Job['kind'] | 'import'
@@ -12,7 +13,7 @@ const OUTCOME_LABELS: Readonly<Record<JobOrImportKind, Readonly<Record<JobItemOu
     failed: 'failed',
   },
   verify: {
-    done: 'intact',
+    done: 'checked',
     held: 'skipped',
     notPublished: 'no longer published',
     refused: 'refused',
@@ -36,11 +37,12 @@ export function isJobItemFailedOrRepaired({ outcome, reason }: JobItem): boolean
 }
 
 /** For example, `33 fetched, 5 already cached, 2 failed`. */
-export function formatOutcomeCounts({
-  kind,
-  state,
-  outcomes,
-}: Pick<Job, 'state' | 'outcomes'> & { kind: JobOrImportKind }): string {
+export function formatOutcomeCounts(
+  job: Pick<Job, 'state' | 'outcomes' | 'archives'> & { kind: JobOrImportKind },
+): string {
+  const verified = summarizeVerification(job)
+  if (verified !== undefined) return verified
+  const { kind, state, outcomes } = job
   const labels = OUTCOME_LABELS[kind]
   const order = ['done', 'held', 'notPublished', 'refused', 'failed'] as const
   const parts = order.flatMap((outcome) => (outcomes[outcome] > 0 ? `${outcomes[outcome]} ${labels[outcome]}` : []))
@@ -51,9 +53,10 @@ export function formatOutcomeCounts({
 /** One line with the item, its outcome and the reason. */
 export function formatJobItemResult(
   kind: JobOrImportKind,
-  { item, outcome, reason, code }: Omit<JobItem, 'bytes'>,
+  { item, outcome, reason, code, archives }: Omit<JobItem, 'bytes'>,
 ): string {
-  const what = outcome === null ? 'not decided' : OUTCOME_LABELS[kind][outcome]
+  const label = outcome === null ? 'not decided' : OUTCOME_LABELS[kind][outcome]
+  const what = kind === 'verify' && outcome === 'done' ? describeVerifiedItem({ archives }) : label
   const why = reason === undefined ? '' : `: ${reason}`
   return `${item}: ${what}${why}${code === undefined ? '' : ` (${code})`}`
 }

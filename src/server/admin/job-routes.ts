@@ -1,8 +1,7 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { VerifyCacheRequest } from '../../admin-api/changes.ts'
-import { paginationQuerySchema } from '../../admin-api/common.ts'
-import { Job, JobItemsQuery, JobListResponse, JobWithItems } from '../../admin-api/jobs.ts'
+import { Job, JobItemsQuery, JobListResponse, JobsQuery, JobWithItems } from '../../admin-api/jobs.ts'
 import { TARGET_WORDS } from '../operations/audit/audit-target.ts'
 import type { AdminHonoEnv } from './admin-env.ts'
 import { redactPasswordInNamePrefix } from './audit-middleware.ts'
@@ -23,7 +22,7 @@ const list = defineAdminRoute({
   operationId: 'listJobs',
   summary: 'The jobs, newest first.',
   tags,
-  request: { query: paginationQuerySchema },
+  request: { query: JobsQuery },
   responses: { 200: defineJsonResponse(JobListResponse, 'A page of jobs.') },
 })
 
@@ -83,7 +82,12 @@ export function createJobRoutes({ jobs, base, stopping, ...operations }: JobRout
   const routes = createEmptyAdminRouter()
   routes.openapi(list, async (context) => {
     const owner = findJobOwner(getRequestOperator(context.env.incoming))
-    const page = await jobs.list({ ...toPaginationOptions(context.req.valid('query')), ...(owner && { owner }) })
+    const { succeeded, ...query } = context.req.valid('query')
+    const page = await jobs.list({
+      ...toPaginationOptions(query),
+      ...(owner && { owner }),
+      ...(succeeded && { succeeded: succeeded === 'true' }),
+    })
     return context.json(toPaginatedResponse<Job>(page), 200)
   })
   routes.openapi(show, async (context) => {

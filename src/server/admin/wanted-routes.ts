@@ -24,9 +24,12 @@ const clear = defineAdminRoute({
 })
 
 /** The wanted list: `/wanted`. */
-export function createWantedRoutes({ wanted }: Pick<AdminOperations, 'wanted'>): OpenAPIHono<AdminHonoEnv> {
+export function createWantedRoutes({
+  wanted,
+  reportWanted,
+}: Pick<AdminOperations, 'wanted' | 'reportWanted'>): OpenAPIHono<AdminHonoEnv> {
   const routes = createEmptyAdminRouter()
-  routes.openapi(list, async (context) => context.json({ items: await wanted.list(context.req.raw.signal) }, 200))
+  routes.openapi(list, async (context) => context.json(await reportWanted(context.req.raw.signal), 200))
   routes.openapi(clear, async (context) => {
     await wanted.clear(context.req.valid('json').lines)
     return context.body(null, 204)

@@ -10,12 +10,12 @@ export interface RadioGroup {
   readonly options: readonly { readonly value: string; readonly label: string }[]
 }
 
-export function renderRadioGroup({ name, legend, options }: RadioGroup): HtmlMarkup {
+export function renderRadioGroup({ name, legend, options }: RadioGroup, selected = options[0]?.value): HtmlMarkup {
   return html`<fieldset class="choice">
 <legend>${legend}</legend>
 <div class="options">${options.map(
-    ({ value, label }, index) =>
-      html`<label><input type="radio" name="${name}" value="${value}" id="${name}-${value}"${index === 0 ? html` checked` : ''}><span>${label}</span></label>`,
+    ({ value, label }) =>
+      html`<label><input type="radio" name="${name}" value="${value}" id="${name}-${value}"${value === selected ? html` checked` : ''}><span>${label}</span></label>`,
   )}</div>
 </fieldset>`
 }

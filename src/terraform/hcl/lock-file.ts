@@ -31,8 +31,27 @@ const ARGUMENTS: ReadonlySet<string> = new Set(['version', 'constraints', 'hashe
  * @throws MirrorError `CONFIGURATION_FILE_INVALID` with file, line and reason, for what Terraform rejects too
  */
 export async function parseLockFile(text: string, file = LOCK_FILE_NAME): Promise<LockedProvider[]> {
+  return withFileName(file, () => readLockedProviders(parseHcl(text)))
+}
+
+/**
+ * Parses a lock file that says what to warm or pin. Terraform ignores a `module` block there, but whoever added a
+ * module call expects it to count.
+ * @throws MirrorError `CONFIGURATION_FILE_INVALID` as for `parseLockFile`, or for a module call
+ */
+export async function parseLockFileOfRequest(text: string, file: string): Promise<LockedProvider[]> {
+  return withFileName(file, () => {
+    const body = parseHcl(text)
+    const call = body.blocks.find((block) => block.type === 'module' && block.body.attributes.has('source'))
+    if (call === undefined) return readLockedProviders(body)
+    const reason = 'Module call in a lock file: a lock file has only providers; warm the module block separately'
+    throw new HclFileError(reason, call.line)
+  })
+}
+
+function withFileName(file: string, read: () => LockedProvider[]): LockedProvider[] {
   try {
-    return readLockedProviders(parseHcl(text))
+    return read()
   } catch (error) {
     throw error instanceof HclFileError ? toInvalidHclFileError(file, error) : error
   }

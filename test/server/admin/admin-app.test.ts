@@ -354,6 +354,7 @@ describe('the audit log', () => {
   test('records every change, including rejected and failed ones, but no reads or dry runs', async () => {
     await using other = await startAdminTestServer({
       verify: {
+        preview: async () => ({ count: 0, bytes: 0, canFetch: true }),
         start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
       },
       pins: { ...createStubAdminOperations().pins, delete: () => Promise.reject(new Error('a bug')) },

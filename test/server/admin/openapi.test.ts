@@ -13,6 +13,7 @@ let server: AdminTestServer
 beforeAll(async () => {
   server = await startAdminTestServer({
     verify: {
+      preview: async () => ({ count: 0, bytes: 0, canFetch: true }),
       start: () => Promise.reject(new MirrorError('STORAGE_FULL', 'the disk is full', { operation: 'write' })),
     },
     refresh: {

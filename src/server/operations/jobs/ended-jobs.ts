@@ -6,7 +6,11 @@ import { JobItemList, MAX_JOB_ITEMS } from './job-items.ts'
 import type { JobJournalStore } from './job-journal.ts'
 
 const MAX_KEPT = 200
-const RETENTION_MS = 30 * 24 * 3_600_000
+const RETENTION_DAYS = 30
+const RETENTION_MS = RETENTION_DAYS * 24 * 3_600_000
+
+/** Says which jobs are kept. */
+export const JOB_RETENTION_NOTE = `only the last ${MAX_KEPT} finished jobs are kept, for up to ${RETENTION_DAYS} days`
 
 /** True if an ended job is past retention. `rank` counts ended jobs from 0, newest first. */
 export function isEndedJobExpired(

@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { withJobVerdict } from '../../../admin-api/job-failure.ts'
-import { JobOwner } from '../../../admin-api/jobs.ts'
+import { JobOwner, VerifiedArchiveCounts } from '../../../admin-api/jobs.ts'
 import type { Log } from '../../../base/log.ts'
 import { StoredWarmedGitRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
@@ -24,6 +24,7 @@ const jobItem: z.ZodType<ReadonlyJobItem> = z.object({
   bytes: count,
   totalBytes: count.exactOptional(),
   refs: z.array(StoredWarmedGitRef).exactOptional(),
+  archives: VerifiedArchiveCounts.exactOptional(),
 })
 /** An entry of a coverage report, as it is stored. */
 export const storedWarmCoverageGapSchema = z.object({
@@ -62,6 +63,7 @@ const job = z.object({
   finishedAt: z.string().exactOptional(),
   progress: z.object({ done: count, total: count, bytes: count, totalBytes: count.nullable() }),
   outcomes: z.record(outcome, count),
+  archives: VerifiedArchiveCounts.exactOptional(),
   coverage: coverage.exactOptional(),
 })
 /** A job, as it is stored. Reading it adds the verdict. */

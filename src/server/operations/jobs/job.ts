@@ -18,6 +18,7 @@ export interface JobItemResult {
   readonly reason?: string | undefined
   readonly code?: string | undefined
   readonly bytes?: number
+  readonly archives?: api.VerifiedArchiveCounts | undefined
 }
 
 export function isJobOwnedBy(job: ReadonlyJob, owner: api.JobOwner): boolean {

@@ -12,7 +12,7 @@ import type { WithheldValues } from './job-handler.ts'
 import { JobItemList } from './job-items.ts'
 import { JobWatcher } from './job-watcher.ts'
 
-export type JobWithoutTotals = Omit<ReadonlyJob, 'progress' | 'outcomes'>
+export type JobWithoutTotals = Omit<ReadonlyJob, 'progress' | 'outcomes' | 'archives'>
 
 /** A queued or running job, with its items and watchers. */
 export class LiveJob {
@@ -46,7 +46,8 @@ export class LiveJob {
   }
 
   get job(): ReadonlyJob {
-    return withJobVerdict({ ...this.#head, progress: this.items.progress, outcomes: this.items.outcomes })
+    const { progress, outcomes, archives } = this.items
+    return withJobVerdict({ ...this.#head, progress, outcomes, ...(archives && { archives }) })
   }
 
   item(name: string): ReadonlyJobItem | undefined {

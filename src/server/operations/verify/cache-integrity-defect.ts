@@ -19,3 +19,9 @@ export function defectsToItemResult(defects: readonly CacheIntegrityDefect[]): J
     ...(first.code === undefined ? {} : { code: first.code }),
   }
 }
+
+/** Adds the number of intact archives to the result for some cached files, and whether those files were repaired. */
+export function withArchiveCounts(result: JobItemResult, intact: number): JobItemResult {
+  const isRepaired = result.outcome === 'done' && result.reason !== undefined
+  return { ...result, archives: { intact, repaired: Number(isRepaired) } }
+}

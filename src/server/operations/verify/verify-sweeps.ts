@@ -1,6 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { pluralize } from '../../../base/plural.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CacheInventory } from '../../cache/inventory/inventory.ts'
 import type { ItemRecordSchemas, ItemRecordStore } from '../../cache/inventory/item-records.ts'
@@ -99,7 +100,7 @@ export async function sweepOrphanBlobs(parts: VerifySweepParts, { repair, job }:
     files += 1
     bytes += size
   }
-  const reason = `${files} files (${bytes} bytes) had no record${repair ? ' and were removed' : ''}`
+  const reason = `${repair ? 'removed' : 'found'} ${pluralize(files, 'file')} (${bytes} bytes) without a record`
   job.settle(ORPHAN_SWEEP_JOB_ITEM_NAME, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
   return files
 }

@@ -2,7 +2,7 @@ import { withEventLoopYields, yieldToEventLoop } from '../../../base/concurrency
 import { isMirrorError, MirrorError, tryOrUndefined } from '../../../base/errors.ts'
 import { redactInput } from '../../../base/redaction.ts'
 import { FLATTENED_LOCK_FILE_PROBLEM, findFlattenedLockFileLine } from '../../../terraform/hcl/flattened-lock-file.ts'
-import { LOCK_FILE_NAME, parseLockFile } from '../../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE_NAME, parseLockFileOfRequest } from '../../../terraform/hcl/lock-file.ts'
 import { createRequirementScan } from '../../../terraform/hcl/requirement-scan.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { isGitLfsSkipSmudgeSet } from '../../../terraform/protocol/git-lfs.ts'
@@ -75,7 +75,7 @@ export async function parseWarmRequest(
   const flattened: ReadonlyUncoveredDependency[] = []
   for (const [n, text] of request.lockFiles.entries()) {
     const file = request.lockFiles.length === 1 ? LOCK_FILE_NAME : `lock file ${n + 1}`
-    byFile.push((await parseLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
+    byFile.push((await parseLockFileOfRequest(text, file)).map((each) => ({ ...each, file, optional: false })))
     const line = findFlattenedLockFileLine(text)
     if (line !== undefined) flattened.push({ file, line, ...FLATTENED_LOCK_FILE_PROBLEM })
     await yieldToEventLoop({ signal })

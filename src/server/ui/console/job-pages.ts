@@ -2,7 +2,9 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { type Job, type JobItem, JobItemOutcome, type UncoveredDependency } from '../../../admin-api/jobs.ts'
+import { describeVerifiedItem, summarizeVerification } from '../../../admin-api/verify-summary.ts'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
+import { JOB_RETENTION_NOTE } from '../../operations/jobs/ended-jobs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlContent,
@@ -27,7 +29,7 @@ import {
   stripDefaultOrigin,
 } from './console-page.ts'
 import { renderLogMessageAsHtml } from './message.ts'
-import { renderWarmForm } from './warm-form.ts'
+import { renderWarmForm } from './warm-form-fields.ts'
 
 const VERBS = { warm: 'Warm', verify: 'Verify' }
 const JOBS_PER_PAGE = 20
@@ -35,7 +37,12 @@ const JOBS_PER_PAGE = 20
 /** Running and finished jobs, and the form that starts one. */
 export async function renderJobListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
-  const { items, next } = await operations.jobs.list({ ...readPageCursor(url), limit: JOBS_PER_PAGE })
+  const onlyFailed = url.searchParams.get('result') === 'failed'
+  const { items, next } = await operations.jobs.list({
+    ...readPageCursor(url),
+    limit: JOBS_PER_PAGE,
+    ...(onlyFailed && { succeeded: false }),
+  })
   const link = (job: DeepReadonly<Job>) =>
     html`<a href="${buildConsoleUrl('job', { id: job.id })}">${renderBreakableName(nameJob(context, job))}</a>`
   const running = items
@@ -58,10 +65,15 @@ export async function renderJobListPage(context: ConsolePageContext): Promise<Re
     { title: 'Took', style: 'number', cell: (job) => job.startedAt && formatDuration(elapsedMs(job, now)) },
   ])
   const warmButton = hasWriteRole(context) && html`<a class="button" href="#text">Warm the cache</a>`
-  const finishedJobs = finished.length === 0 ? html`<p class="soft">No job has finished yet.</p>` : list
+  const filter = renderResultFilter(url, 'Jobs by result', { name: 'result', current: onlyFailed ? 'failed' : '' }, [
+    ['', 'All'],
+    ['failed', 'Failed or cancelled'],
+  ])
+  const finishedJobs = finished.length === 0 ? html`<p class="soft">There are no such jobs.</p>` : list
+  const retention = html`<p class="soft">${formatAsSentence(JOB_RETENTION_NOTE)}</p>`
   const main = html`${renderPageHeading('Jobs', undefined, warmButton)}
 <div data-live="jobs">${running.length > 0 && renderSection('Running', formatCountWithNoun(running.length, 'job'), running)}
-${renderSection('Finished', '', html`${finishedJobs}${renderForwardOnlyPager(url, next)}`)}</div>
+${renderSection('Finished', retention, html`${filter}${finishedJobs}${renderForwardOnlyPager(url, next)}`)}</div>
 ${hasWriteRole(context) && renderSection('Warm the cache', 'Fetches packages before anyone needs them.', renderWarmForm(context))}`
   return { title: 'Jobs', tab: 'Jobs', main }
 }
@@ -81,24 +93,24 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     'cancel',
     html`<input type="hidden" name="id" value="${job.id}"><button>Cancel job</button>`,
   )
-  const [doneWord, heldWord] = job.kind === 'warm' ? ['Fetched', 'Already cached'] : ['Done', 'Intact']
-  const filters = [
+  const warmFilters = [
+    ['done', `Fetched ${job.outcomes.done}`],
+    ['held', `Already cached ${job.outcomes.held}`],
+  ] as const
+  const filterBar = renderResultFilter(url, 'Items by result', { name: 'outcome', current: outcome ?? '' }, [
     ['', `All ${job.progress.total}`],
     ['failed', `Failed ${countJobFailures(job)}`],
-    ['done', `${doneWord} ${job.outcomes.done}`],
-    ['held', `${heldWord} ${job.outcomes.held}`],
-  ].map(
-    ([value = '', label]) =>
-      html`<a href="${updateQueryString(url, { outcome: value })}"${value === (outcome ?? '') && html` aria-current="true"`}>${label}</a>`,
-  )
+    ...(job.kind === 'warm' ? warmFilters : []),
+  ])
   const outcomes = {
-    done: renderStatusBadge('good', doneWord),
-    held: renderStatusBadge('open', heldWord),
+    done: renderStatusBadge('good', 'Fetched'),
+    held: renderStatusBadge('open', job.kind === 'warm' ? 'Already cached' : 'Skipped'),
     notPublished: renderStatusBadge('warning', 'Not published'),
     refused: renderStatusBadge('bad', 'Rejected'),
     failed: renderStatusBadge('bad', 'Failed'),
   }
   const stateOf = (item: DeepReadonly<JobItem>): HtmlContent => {
+    if (job.kind === 'verify' && item.outcome === 'done') return renderVerifiedItem(item)
     if (item.outcome !== null) return outcomes[item.outcome]
     if (!isRunning(job)) return 'Skipped'
     return item.bytes > 0 ? 'In progress' : 'Waiting'
@@ -117,7 +129,6 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     },
   ])
   const title = nameJob(context, job)
-  const filterBar = html`<nav class="filter" aria-label="Items by result">${filters}</nav>`
   const matchingItems = items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list
   const main = html`<div class="head"><div><p class="up"><a href="jobs">Jobs</a></p><h1 class="job">${renderBreakableName(title)}</h1><p class="soft">${describeStart(job, now)}</p></div>
 <div data-live="cancel">${isRunning(job) && hasWriteRole(context) && cancel}</div></div>
@@ -138,6 +149,25 @@ export const cancelJobConsoleAction: ConsoleAction = {
 
 export function countJobFailures({ outcomes }: DeepReadonly<Job>): number {
   return outcomes.failed + outcomes.refused + outcomes.notPublished
+}
+
+/** Links that set the query parameter `name`. Each option is a value and its label. */
+function renderResultFilter(
+  url: URL,
+  title: string,
+  { name, current }: { name: string; current: string },
+  options: readonly (readonly [string, string])[],
+): HtmlMarkup {
+  const links = options.map(
+    ([value, label]) =>
+      html`<a href="${updateQueryString(url, { [name]: value })}"${value === current && html` aria-current="true"`}>${label}</a>`,
+  )
+  return html`<nav class="filter" aria-label="${title}">${links}</nav>`
+}
+
+function renderVerifiedItem(item: DeepReadonly<JobItem>): HtmlMarkup {
+  const label = describeVerifiedItem(item).replace(/^./, (first) => first.toUpperCase())
+  return renderStatusBadge(item.reason === undefined ? 'good' : 'warning', label)
 }
 
 function nameJob(context: ConsolePageContext, { kind, subject = 'the cache' }: DeepReadonly<Job>): string {
@@ -191,7 +221,7 @@ function result(job: DeepReadonly<Job>): HtmlMarkup {
   const badge = job.succeeded
     ? renderStatusBadge(gaps ? 'warning' : 'good', 'Succeeded')
     : renderStatusBadge('bad', 'Failed')
-  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : gaps}</small>`
+  return html`${badge} <small>${job.reason ? formatAsSentence(job.reason) : (summarizeVerification(job) ?? gaps)}</small>`
 }
 
 function notCovered({ coverage }: DeepReadonly<Job>): HtmlContent {

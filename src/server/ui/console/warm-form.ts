@@ -1,88 +1,40 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
-import { WarmRequest } from '../../../admin-api/warm.ts'
-import { addRequestPlatforms, parseWarmList } from '../../../terraform/protocol/warm-source.ts'
-import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
+import type { DeepReadonly } from '../../../admin-api/common.ts'
+import type { WarmDryRunResponse } from '../../../admin-api/warm.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
-import { isFlattenedLockFile } from '../../operations/pin/lock-file-check.ts'
-import { splitLockFiles } from '../../operations/warm/concatenated-lock-files.ts'
-import type { HtmlMarkup } from '../code-block.ts'
+import { type HtmlContent, renderErrorNotice, renderPageHeading } from '../elements.ts'
 import { formatCountWithNoun } from '../format.ts'
-import { type RadioGroup, renderRadioGroup } from '../radio-group.ts'
-import { TERRAFORM_CLI_RADIO_GROUP } from '../setup-steps.ts'
 import { type ConsoleAction, renderConfirmationPage } from './action.ts'
-import { buildConsoleUrl, type ConsolePageContext, renderPostForm, stripDefaultOrigin } from './console-page.ts'
+import {
+  buildConsoleUrl,
+  type ConsolePageContext,
+  type RenderedConsolePage,
+  stripDefaultOrigin,
+} from './console-page.ts'
+import { readWarmForm, renderWarmForm } from './warm-form-fields.ts'
 
-const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
-/** Each value is a comma-separated list of clients, except `auto`, which leaves the choice to the mirror. */
-const CLIENT_RADIO_GROUP: RadioGroup = {
-  name: 'client',
-  legend: 'Client',
-  options: [
-    { value: 'auto', label: 'Default' },
-    ...TERRAFORM_CLI_RADIO_GROUP.options,
-    { value: 'terraform,tofu', label: 'Both' },
-  ],
-}
-const MAX_PROBLEMS = 20
-const MAX_TEXT_LENGTH = 1_000_000
+type WarmPlan = DeepReadonly<WarmDryRunResponse>
 
-/** The form that starts a warm job. */
-export function renderWarmForm(context: ConsolePageContext): HtmlMarkup {
-  return renderPostForm(
-    context,
-    'warm-preview',
-    html`<label for="text">Paste a lock file, a <code>.tf</code> file, or a list with one provider or module per line</label>
-<textarea id="text" name="text" rows="8" required spellcheck="false" placeholder="hashicorp/aws ~&gt; 6.0&#10;terraform-aws-modules/vpc/aws 6.5.1"></textarea>
-${renderRadioGroup(CLIENT_RADIO_GROUP)}
-<p class="note hint">Terraform and OpenTofu each have their own registry. By default, a list uses ${context.defaultOrigin}.</p>
-<fieldset class="row"><legend>Platforms</legend>
-${PLATFORMS.map((name, index) => html`<label><input type="checkbox" name="platform" value="${name}"${index === 0 && html` checked`}><code>${name}</code></label>`)}</fieldset>
-<button class="primary">See what it would fetch</button>`,
-  )
-}
+const MAX_LISTED = 20
+/** A link would lose the pasted text. */
+const CANCEL_BUTTON = html`<button formaction="warm-preview" name="edit">Cancel</button>`
 
-/** The preview is a dry run. */
+/** The preview is a dry run. If it is canceled, or cannot go on, the form comes back with its text. */
 export const warmCacheConsoleAction: ConsoleAction = {
   auditName: 'warm',
   async preview(context, form) {
-    const { items, bytes, unknownSizes, coverage } = await context.operations.warm.plan(
-      { ...readRequest(form), dryRun: true },
-      context.signal,
-    )
-    const { fetch = [], held = [], ...failed } = Object.groupBy(items, ({ outcome }) => outcome)
-    const problems = [
-      ...Object.values(failed)
-        .flat()
-        .map(({ item, reason }) => `${stripDefaultOrigin(context, item)} cannot be fetched: ${reason}`),
-      ...(coverage?.notCovered ?? [])
-        .filter(({ item }) => item === undefined)
-        .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
-      ...(coverage?.warnings ?? []).map(({ reason, remedy }) => `Warning: ${reason}. ${remedy}`),
-    ]
-    const size =
-      unknownSizes === fetch.length
-        ? 'The sizes are not known yet.'
-        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${prettyBytes(bytes)}.`
-    const count = formatCountWithNoun(fetch.length, 'item')
-    return renderConfirmationPage(context, {
-      title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
-      effects: [
-        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${stripDefaultOrigin(context, item)}.`),
-        fetch.length > MAX_PROBLEMS && `Fetches ${fetch.length - MAX_PROBLEMS} more.`,
-        fetch.length > 0 && size,
-        held.length > 0 && `Already cached: ${formatCountWithNoun(held.length, 'item')}.`,
-        ...problems.slice(0, MAX_PROBLEMS),
-        problems.length > MAX_PROBLEMS && `There are ${problems.length - MAX_PROBLEMS} more problems.`,
-      ],
-      action: 'warm',
-      fields: [...form].filter(([name]) => name !== 'csrf'),
-      button: fetch.length > 0 && `Fetch ${count}`,
-      back: 'jobs',
-    })
+    if (form.has('edit')) return renderFormPage(context, form)
+    try {
+      const plan = await context.operations.warm.plan({ ...readWarmForm(form), dryRun: true }, context.signal)
+      return renderPlanPage(context, form, plan)
+    } catch (error) {
+      const problem = context.report(error)
+      return { ...renderFormPage(context, form, renderErrorNotice(problem)), status: problem.status }
+    }
   },
   async run({ operations }, form, change) {
-    const request = readRequest(form)
+    const request = readWarmForm(form)
     await change.begin('pasted text', { platforms: request.platforms })
     const { id } = await operations.warm.start({ ...request, strict: true }, change)
     change.target += TARGET_WORDS.job + id
@@ -90,30 +42,56 @@ export const warmCacheConsoleAction: ConsoleAction = {
   },
 }
 
-/** @throws MirrorError `REQUEST_INVALID` */
-function readRequest(form: URLSearchParams): WarmRequest {
-  const text = (form.get('text') ?? '').replaceAll('\r\n', '\n')
-  if (text.trim() === '') throw createInvalidRequestError(['paste a lock file or a list'])
-  if (text.length > MAX_TEXT_LENGTH)
-    throw createInvalidRequestError(['the text is larger than 1 MB; use "terramirror warm"'])
-  const client = form.get(CLIENT_RADIO_GROUP.name) ?? 'auto'
-  const platforms = form.getAll('platform')
-  const parsed = WarmRequest.safeParse({
-    ...readText(text, platforms),
-    ...(client !== 'auto' && { clients: client.split(',') }),
-    platforms,
-  })
-  if (!parsed.success) throw zodIssuesToRequestError('body', parsed.error.issues)
-  return parsed.data
+function renderFormPage(context: ConsolePageContext, form: URLSearchParams, notice?: HtmlContent): RenderedConsolePage {
+  const title = 'Warm the cache'
+  return { title, tab: 'Jobs', main: html`${renderPageHeading(title)}${notice}${renderWarmForm(context, form)}` }
 }
 
-function readText(text: string, platforms: readonly string[]): object {
-  // As a list, it would be empty. As a lock file, it is rejected with the reason.
-  if (isFlattenedLockFile(text)) return { lockFiles: [text] }
-  // Only lock files name a provider by its full address in the header of a block.
-  if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: splitLockFiles(text) }
-  // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
-  if (/(?:^|\n)[^#\n]*\{/.test(text)) return { configuration: { 'main.tf': text } }
-  const list = parseWarmList(text, 'line')
-  return { ...list, providers: list.providers.map((each) => addRequestPlatforms(each, platforms)) }
+function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan: WarmPlan): RenderedConsolePage {
+  const { fetch = [], held = [] } = Object.groupBy(plan.items, ({ outcome }) => outcome)
+  const failures = listFailures(context, plan)
+  const warnings = (plan.coverage?.warnings ?? []).map(({ reason, remedy }) => `Warning: ${reason}. ${remedy}`)
+  const problems = [...failures, ...warnings]
+  const shownProblems = problems.slice(0, MAX_LISTED)
+  if (problems.length > MAX_LISTED) shownProblems.push(`There are ${problems.length - MAX_LISTED} more problems.`)
+
+  if (fetch.length + held.length === 0 && failures.length > 0) {
+    const list = shownProblems.map((problem) => html`<li>${problem}</li>`)
+    const notice = html`<div class="notice" role="alert"><p>None of this can be fetched.</p><ul>${list}</ul></div>`
+    return { ...renderFormPage(context, form, notice), status: 422 }
+  }
+
+  // An item to fetch has a reason only if its dependencies are unknown.
+  const unreadModules = fetch.filter(({ reason }) => reason !== undefined).length
+  const count = `${formatCountWithNoun(fetch.length, 'item')}${unreadModules > 0 ? ' and any dependencies' : ''}`
+  return renderConfirmationPage(context, {
+    title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
+    effects: [
+      ...fetch.slice(0, MAX_LISTED).map(({ item }) => `Fetches ${stripDefaultOrigin(context, item)}.`),
+      fetch.length > MAX_LISTED && `Fetches ${fetch.length - MAX_LISTED} more.`,
+      unreadModules > 0 &&
+        `Also fetches the providers and modules that ${formatCountWithNoun(unreadModules, 'uncached module')} may need. They are not counted here, because only the download shows them.`,
+      fetch.length > 0 && describeSize(plan, fetch.length),
+      held.length > 0 && `Already cached: ${formatCountWithNoun(held.length, 'item')}.`,
+      ...shownProblems,
+    ],
+    action: 'warm',
+    fields: [...form].filter(([name]) => name !== 'csrf'),
+    button: fetch.length > 0 && `Fetch ${count}`,
+    back: CANCEL_BUTTON,
+  })
+}
+
+function listFailures(context: ConsolePageContext, { items, coverage }: WarmPlan): string[] {
+  const failed = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held')
+  const uncovered = (coverage?.notCovered ?? []).filter(({ item }) => item === undefined)
+  return [
+    ...failed.map(({ item, reason }) => `${stripDefaultOrigin(context, item)} cannot be fetched: ${reason}`),
+    ...uncovered.map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
+  ]
+}
+
+function describeSize({ bytes, unknownSizes }: WarmPlan, count: number): string {
+  if (unknownSizes === count) return 'The sizes are not known yet.'
+  return `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${prettyBytes(bytes)}.`
 }

@@ -156,7 +156,7 @@ describe('the verify job', () => {
         new RegExp(`damaged: its SHA-256 is [0-9a-f]{64}, not ${first}.*it was fetched again`),
       ),
     })
-    expect(result[WIDGET]).toMatchObject({ outcome: 'done', reason: expect.stringContaining('fetched again') })
+    expect(result[WIDGET]).toMatchObject({ outcome: 'done', reason: undefined })
     expect([damaged, upstream.count('archive')]).toEqual([[first], 1])
     expect(await readdir(join(dataDir, 'quarantine'))).toEqual([first])
     expect((await directory.blobs.read(first))?.length).toBeGreaterThan(6)
@@ -191,7 +191,7 @@ describe('the verify job', () => {
     const { run, first, second, observed } = await createFilledCache()
     await damage(first)
     await damage(second)
-    const result = await run({ prefix: `${WIDGET} linux_arm`, repair: true })
+    const result = await run({ prefix: `${WIDGET} linux_arm64`, repair: true })
     expect(Object.keys(result).sort()).toEqual([WIDGET, `${WIDGET} linux_arm64`])
     expect(observed).toEqual(['damaged'])
     expect(await run({ prefix: 'registry.example.test/acme/net', repair: true })).toEqual({ [NET]: done })
@@ -237,7 +237,7 @@ describe('the verify job', () => {
     expect([upstream.requests, await readdir(join(dataDir, 'quarantine'))]).toEqual([[], [first]])
     expect(await directory.blobs.stat(digest)).toBeDefined()
     expect(await directory.records.get(['hashes', digest])).toBeDefined()
-    expect(result['files that no record names']).toMatchObject({ reason: '1 files (6 bytes) had no record' })
+    expect(result['files that no record names']).toMatchObject({ reason: 'found 1 file (6 bytes) without a record' })
   })
 
   it('removes files without a record, unless they are recent or in use', async () => {
@@ -252,7 +252,7 @@ describe('the verify job', () => {
     const result = await run(fullVerification)
     expect(result['files that no record names']).toEqual({
       outcome: 'done',
-      reason: '1 files (3 bytes) had no record and were removed',
+      reason: 'removed 1 file (3 bytes) without a record',
     })
     const left = await Promise.all([old, recent, read, claimed].map((digest) => directory.blobs.stat(digest)))
     expect(left.map((stat) => stat !== undefined)).toEqual([false, true, true, true])
