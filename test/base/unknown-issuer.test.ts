@@ -16,7 +16,7 @@ test.each([
 ])('the log and the console quote the unknown issuer %s exactly', (issuer) => {
   expect(quote(issuer)).toBe(`"${issuer}"`)
   expect(String(renderLogMessageAsHtml(describeUnknownIssuer(issuer)))).toBe(
-    `No identity has the unverified issuer <code>&quot;${issuer}&quot;</code>.`,
+    `No identity has the unverified issuer <code class="exact">&quot;${issuer}&quot;</code>.`,
   )
 })
 

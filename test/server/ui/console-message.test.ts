@@ -1,6 +1,8 @@
 import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
+import type { OidcIdentityConfig } from '../../../src/config/auth-schema.ts'
+import { matchClaims } from '../../../src/server/access/claims.ts'
 import { renderLogMessageAsHtml } from '../../../src/server/ui/console/message.ts'
 
 const SERVER = join(import.meta.dirname, '../../../src/server')
@@ -37,6 +39,13 @@ test.each([
   'release was denied',
 ])('the console shows every name and compared value exactly: %s', (message) => {
   expect(render(message)).toBe(`${message}.`)
+})
+
+test('a long claim that did not match is shown in full, or marked as truncated', () => {
+  const identity = { name: 'ci', issuer: 'i', audience: 'a', claims: { team: 'pay' } } as unknown as OidcIdentityConfig
+  const explain = (team: string) => render(matchClaims(identity, { iss: 'i', aud: 'a', team }).mismatch ?? '')
+  expect(explain('x'.repeat(200))).toContain(`"${'x'.repeat(200)}"`)
+  expect(explain('x'.repeat(2_000))).toContain('x... (truncated)')
 })
 
 test('no message in the source makes the console refer the operator to the operator', () => {
