@@ -39,7 +39,7 @@ export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorEr
   INVALID_ADDRESS: CHECK_ADDRESS,
   ORIGIN_NOT_ALLOWED:
     'Add it to “origins”, “git” or “programs”, and to the caller’s policy, if it should be served. “origins” must then list the public registries too.',
-  ROUTE_NOT_FOUND: 'Compare the caller’s CLI configuration with the output of “terramirror cli-config”.',
+  ROUTE_NOT_FOUND: 'Compare the caller’s CLI configuration with the output of “terramirror client-config”.',
   METHOD_NOT_ALLOWED: 'The mirror is read-only. Have the caller push to the git host instead.',
   REQUEST_MISDIRECTED: 'Run that tool where the name leads to the real host, or add the host to “transparent.hosts”.',
   REQUEST_INVALID: `${TRY_AGAIN} If it fails again, check the proxies between the caller and the mirror.`,
@@ -134,7 +134,7 @@ export function getRemedy(rejection: Rejection, { isSealed, hasParent }: RemedyS
 
 function getTokenRemedy(code: string): string {
   return code === 'TOKEN_EXPIRED'
-    ? 'Have the job request its token right before the command, or raise “leeway” of the identity.'
+    ? 'Have the job request its token right before the command, or raise the identity’s leeway in “auth.identities”.'
     : 'If this caller should have access, correct its token or “auth.identities”.'
 }
 
