@@ -4,6 +4,7 @@ import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts
 import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import { createFreshnessCheck } from '../mirror/freshness.ts'
 import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticator.ts'
+import { formatLinkHolderPrefix, readLinkHolder } from './link-holder.ts'
 
 /**
  * A caller gets the same link for this fraction of the validity period (5 minutes of an hour), so that its metadata
@@ -12,13 +13,6 @@ import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticat
 const ROUNDING = 1 / 12
 /** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
 const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
-/**
- * `for-CLAIM-NAME.SIGNATURE.`, before a file name. It grants nothing, and only says whose download this is. No route
- * reads the file name, so a link works with or without it, at every replica.
- */
-const HOLDER_PREFIX = /^(for-(project|user|subject)-([\w-]+))\.([\w-]{22})\./
-/** A longer name is left out, so that the file name fits in a file system. */
-const MAX_HOLDER_BYTES = 100
 const REMEDY = 'run the command again to get a new one'
 const KEY_FILE = 'link-key'
 const MIN_KEY_LENGTH = 32
@@ -50,14 +44,14 @@ export class LinkSigner {
     const payload = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${hashScope(scope)}`
     return {
       segment: `${payload}.${computeSignature(keys[0], payload, owner)}`,
-      filePrefix: holder && formatHolderPrefix(keys[0], payload, holder),
+      filePrefix: holder && formatLinkHolderPrefix(keys[0], payload, holder),
       isCurrent: createFreshnessCheck(from, stepMs, now),
     }
   }
 
   /**
    * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist. `holder`
-   * has the claim that `file` names, if that was signed for this link.
+   * has the claim that `file` names, if that was issued with this link.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
   verify<Owner extends LinkOrSessionOwner>(
@@ -70,7 +64,8 @@ export class LinkSigner {
     const owner = owners.get(name)
     const isSignedBy = (key: string): boolean =>
       signature !== '' && timingSafeEqual(Buffer.from(signature), Buffer.from(computeSignature(key, payload, owner)))
-    if (!keys.some(isSignedBy) || owner === undefined) {
+    const key = keys.find(isSignedBy)
+    if (key === undefined || owner === undefined) {
       const message = `this link was altered, or its key or its owner is no longer configured; ${REMEDY}`
       throw new MirrorError('LINK_INVALID', message, {})
     }
@@ -82,7 +77,7 @@ export class LinkSigner {
       if (scope !== undefined && hashScope(scope) === digest) return
       throw new MirrorError('LINK_INVALID', `this link was issued for another resource; ${REMEDY}`, {})
     }
-    return { owner, holder: readHolderPrefix(keys, payload, file), assertScope }
+    return { owner, holder: readLinkHolder(key, payload, file), assertScope }
   }
 }
 
@@ -99,26 +94,6 @@ export async function loadOrCreateLinkKey(stateDir: string): Promise<string> {
   }
   await directory.write(KEY_FILE, `${key}\n`, 0o600)
   return key
-}
-
-function formatHolderPrefix(key: string, payload: string, holder: OidcTokenHolder): string | undefined {
-  const claim = (['project', 'user'] as const).find((each) => holder[each] !== undefined) ?? 'subject'
-  const name = Buffer.from(holder[claim] ?? '')
-  if (name.length > MAX_HOLDER_BYTES) return undefined
-  const label = `for-${claim}-${name.toString('base64url')}`
-  return `${label}.${signHolderLabel(key, payload, label)}.`
-}
-
-function readHolderPrefix(keys: readonly string[], payload: string, file: string): Record<string, string> {
-  const [, label, claim = '', name = '', signature = ''] = HOLDER_PREFIX.exec(file) ?? []
-  if (label === undefined) return {}
-  const isSignedBy = (key: string): boolean =>
-    timingSafeEqual(Buffer.from(signature), Buffer.from(signHolderLabel(key, payload, label)))
-  return keys.some(isSignedBy) ? { [claim]: Buffer.from(name, 'base64url').toString() } : {}
-}
-
-function signHolderLabel(key: string, payload: string, label: string): string {
-  return createHmac('sha256', key).update(`holder\n${payload}\n${label}`).digest('base64url').slice(0, 22)
 }
 
 function hashScope(scope: string): string {

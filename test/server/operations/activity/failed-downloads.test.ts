@@ -161,11 +161,13 @@ test('a download that fails through a sidecar is no use, there or at its parent'
   await expect.poll(() => listUsers(provider, sidecar)).toEqual([])
 })
 
-test('a link names only the holder that it was issued to, and works without that name', async () => {
+test('a link names only the holder that it was issued to, hides that name from proxies, and works without it', async () => {
   const provider = await publishProvider()
   const link = await findLink(mirror, provider, job('acme/one'))
-  const [own, other] = ['acme/one', 'acme/framed'].map((name) => Buffer.from(name).toString('base64url'))
-  expect(await download(link.replace(`${own}`, `${other}`))).toBe(true)
+  const otherLink = await findLink(mirror, await publishProvider(), job('acme/framed'))
+  const [own = '', other = ''] = [link, otherLink].map((each) => /\/for-([\w-]+)\./.exec(each)?.[1])
+  expect(Buffer.from(own, 'base64url').toString()).not.toContain('acme')
+  for (const forged of [other, own.slice(1), 'A']) expect(await download(link.replace(own, forged))).toBe(true)
   const longName = `acme/${'x'.repeat(150)}`
   const longLink = await findLink(mirror, provider, job(longName))
   expect(longLink).toMatch(/\/terraform-provider-[^/]+$/)
