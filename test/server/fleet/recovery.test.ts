@@ -138,10 +138,12 @@ test('a running replica fills an emptied bucket again', async () => {
   await using fleet = await openFleet()
   const replica = await fleet.start()
   await cacheWidgetInBucket(fleet, replica, '1.0.0')
-  const names = await fleet.objects()
+  // Usage is reported at any moment, and is not restored.
+  const listObjects = async () => (await fleet.objects()).filter((name) => !name.startsWith('usage/'))
+  const names = await listObjects()
   for (const name of [...names.filter((each) => each !== 'changes.json'), 'changes.json'])
     await fleet.bucket.delete(name)
-  await expect.poll(() => fleet.objects()).toEqual(names)
+  await expect.poll(listObjects).toEqual(names)
 })
 
 test('a failed upload to the bucket is retried when the version is used after a restart', async () => {
