@@ -25,7 +25,7 @@ const STEP_MINUTES = 10
 const TITLES = {
   TerramirrorDownloadHostFailing: 'Downloads from 127.0.0.1',
   TerramirrorBucketFailing: 'The bucket is failing',
-  TerramirrorPinnedWarmFailed: 'The last warm of the pin set "nightly" failed',
+  TerramirrorPinnedWarmFailed: 'The last warm of the pin set &quot;nightly&quot; failed',
   TerramirrorCacheFullOfPins: 'Pinned items and only copies fill the cache',
 }
 /** No case has a file that fails verification, so that alert must stay silent. */
