@@ -83,7 +83,7 @@ export async function openAdminServer(
   const pages = createRequestListener<AdminHonoEnv>(consoleApp, {
     recorder: createAdminRequestRecorder(parts),
     proxies: parts.proxies,
-    findRejection: ({ url = '' }) => findMaliciousRequestTargetError(withoutSearchQuery(url)),
+    findRejection: ({ url = '' }) => findMaliciousRequestTargetError(url),
   })
   const isSocket = 'socket' in config.listen
   const listener = await openHttpListener({
@@ -173,9 +173,4 @@ function withoutClientCertificates(identity: ServerCertificateSource | undefined
       return own
     },
   }
-}
-
-/** A pasted error can exceed the length limit of URLs. The limit of headers still applies. */
-function withoutSearchQuery(url: string): string {
-  return url.startsWith('/console/search?') ? '/console/search' : url
 }

@@ -35,7 +35,12 @@ const opened = new AsyncDisposableStack()
 let mirror: InProcessTestMirror
 let operator: Awaited<ReturnType<typeof signInToConsole>>
 
-const search = (text: string) => operator.open(`search?${new URLSearchParams({ q: text.replaceAll('\n', ' ') })}`)
+/** Sends the search box, and follows the redirect. */
+async function search(text: string) {
+  const { location = '' } = (await operator.post('search', { q: text.replaceAll('\n', ' ') })).headers
+  return { ...(await operator.open(location)), url: decodeURIComponent(location) }
+}
+
 const getOutput = (name: keyof typeof PRINTED) => stripVTControlCharacters(PRINTED[name])
 
 /** The rows of the matching rejections, as in `acme/forged 1.0.0 SIGNATURE_INVALID`. */
@@ -124,6 +129,15 @@ describe('searching the console for an error', () => {
     const { html, text } = await search(`Error: Get "https://mirror.test/t/${getTestToken('old')}/v1/": EOF`)
     expect(text).toMatch(/No rejected request matches .* Recent rejections They may be unrelated/)
     expect(html).not.toContain('planted')
+  })
+
+  test.each([
+    ['in a path', `https://mirror.test/t/${getTestToken('old')}/providers/${HOST}/acme/down/index.json`],
+    ['in a URL', `https://ci:${getTestToken('old')}@mirror.test/providers/${HOST}/acme/down/index.json`],
+    ['in a long log', `TOKEN=${getTestToken('old')} ${'step done '.repeat(4_000)} Error: ${HOST}/acme/down: 502`],
+  ])('a token %s does not reach the URL of the results, which browsers and proxies record', async (_, pasted) => {
+    expect((await search(pasted)).url).not.toContain(getTestToken('old'))
+    expect(await findRejections(pasted)).toEqual(['acme/down UPSTREAM_STATUS'])
   })
 
   test('the message of a sidecar leads to the rejection at its parent, which does not know its request ID', async () => {

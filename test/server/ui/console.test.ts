@@ -140,7 +140,7 @@ describe('console sessions', () => {
     const reader = await signInToConsole(mirror, getTestToken('auditor'))
     for (const page of ['jobs', 'item?q=acme/widget']) {
       const { html, text } = await reader.open(page)
-      expect(html.match(/method="post" action="[^"]*"/g)).toEqual(['method="post" action="sign-out"'])
+      expect(html.match(/(?<=method="post" action=")[^"]*/g)).toEqual(['search', 'sign-out'])
       expect(text).not.toMatch(/Purge|Refresh|Warm the cache/)
     }
     for (const action of ['purge', 'pin', 'unpin', 'refresh', 'verify', 'warm', 'warm-preview', 'cancel', 'dismiss'])

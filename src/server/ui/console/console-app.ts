@@ -18,6 +18,7 @@ import { renderAuditPage } from './audit-page.ts'
 import { renderCallerPage } from './caller-page.ts'
 import { assertSameOrigin, findPageOfForm, readConsoleForm, toConsolePath } from './console-forms.ts'
 import {
+  buildConsoleUrl,
   type ConsolePageContext,
   hasWriteRole,
   type RenderedConsolePage,
@@ -32,6 +33,7 @@ import { cancelJobConsoleAction, renderJobListPage, renderJobPage } from './job-
 import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
+import { toSearchQuery } from './search-text.ts'
 import { isFormSent, markFormSent, renderSentFormPage } from './sent-forms.ts'
 import { buildUsageCsv, renderUsagePage } from './usage-page.ts'
 import { dismissWantedEntryConsoleAction, renderWantedListPage } from './wanted-page.ts'
@@ -117,6 +119,11 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
       'Content-Disposition': 'attachment; filename="terramirror-usage.csv"',
     }),
   )
+  app.post('/console/search', limit, async (context) => {
+    const sent = new URLSearchParams(await context.req.text()).get('q') ?? ''
+    const q = await toSearchQuery(getPageContext(context), sent)
+    return sendNoStoreRedirect(context, buildConsoleUrl('search', { q }))
+  })
   app.post('/console/sign-out', limit, async (context) => {
     await readForm(context)
     return signIn.end(context)

@@ -71,7 +71,7 @@ export function renderConsolePage(
   const page = renderPageLayout({
     title: `${title} · Terramirror console`,
     header: html`${renderBrandLink('./', 'console')}${renderMainNavigation(links, tab)}
-<form class="search end" role="search" aria-label="Search the console" action="search">${SEARCH_INPUT}<button>Find</button></form>`,
+<form class="search end" role="search" aria-label="Search the console" method="post" action="search">${SEARCH_INPUT}<button>Find</button></form>`,
     main,
     footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(context) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
 ${renderPostForm(context, 'sign-out', html`<button>Sign out</button>`)}`,
