@@ -86,7 +86,7 @@ describe.runIf(hasPrograms('git'))('refreshing a repository', () => {
 describe('refreshing a version', () => {
   test('says that a module that was never cached needs no refresh', async () => {
     publishModuleFiles(testbed.origin, 'acme/new/aws', '1.0.0', { 'main.tf': '' })
-    expect(await send('refresh', { q: `${REGISTRY_HOST}/acme/new/aws 1.0.0` })).toContain('nothing to refresh')
+    expect(await send('refresh', { q: `${REGISTRY_HOST}/acme/new/aws 1.0.0` })).toContain('when a client requests it')
   })
 
   test('names the parent, and not the publisher, for a replacement that the parent made', async () => {
