@@ -118,7 +118,7 @@ export function describeBucketOutages(openFleet: () => Promise<TestFleet>): void
       const replica = await fleet.start({ shared: { takeoverAfter: '1h' } })
       const seen = new Set<string>()
       replica.link.fault = (request) =>
-        request.startsWith('PUT') && !seen.has(request) && seen.add(request) ? 'unanswered' : undefined
+        /^PUT (?!usage)/.test(request) && !seen.has(request) && seen.add(request) ? 'unanswered' : undefined
       await cacheWidgetInBucket(fleet, replica, '1.0.0')
       expect([seen.size, fleet.origin.count('archive')]).toEqual([4, 1])
     })
