@@ -59,7 +59,7 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .rules { display: grid; gap: 0 1.5rem; margin: 0; font-size: .9375rem }
 .rules dt { color: var(--soft) }
 .rules dd { margin: 0 0 .6rem; overflow-wrap: anywhere }
-.pager + :is(.note, .code), table + .note { margin-top: 1rem }
+.pager + :is(p, .code), table + .note { margin-top: 1rem }
 .pager { display: flex; flex-wrap: wrap; justify-content: space-between; align-items: center; gap: .75rem; margin-top: .7rem; padding-top: 1rem; border-top: 1px solid var(--line); color: var(--soft); font-size: .9375rem }
 .pager div { display: flex; gap: .5rem }
 .empty { padding: 1.5rem 0 }

@@ -118,11 +118,12 @@ footer form { margin-top: .75rem }
 }
 @media (max-width: 59.99rem) {
   .bar { column-gap: 1.25rem }
+  .bar nav { order: 2; width: 100% }
   .state span + span { display: none !important }
 }
 @media (max-width: 47.99rem) {
   .bar .search { order: 1; flex: 1 0 100%; margin: 0 0 .4rem }
-  .bar nav { order: 2; width: 100%; column-gap: .9rem; font-size: .9375rem }
+  .bar nav { column-gap: .9rem; font-size: .9375rem }
   .bar nav a { padding: .4rem 0 .6rem }
 }
 @media print { button, .button, .skip, .search { display: none } }

@@ -88,7 +88,7 @@ function renderItems(context: ConsolePageContext, items: readonly WantedItem[]):
     hasWriteRole(context) && { title: 'Action', style: 'short', cell: renderDismissButton },
   ])
   return html`${table}${renderPager(url, formatCountWithNoun(items.length, 'item'), page)}
-<p>To bring these items into an air-gapped network, run these commands. Add a <code>--platform</code> for each platform of your clients, and use <code>--for tofu</code> for OpenTofu.</p>
+<p>To bring these items into an air-gapped network, run these commands. Repeat <code>--platform</code> for each platform of your clients. For OpenTofu, use <code>--for tofu</code>.</p>
 ${TRANSFER_STEPS.map(renderCodeBlock)}`
 }
 

@@ -1,5 +1,6 @@
 import type { RefreshResult } from '../../../../admin-api/changes.ts'
 import { MirrorError } from '../../../../base/errors.ts'
+import { pluralize } from '../../../../base/plural.ts'
 import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { ProviderReleaseId } from '../../../cache/item-name.ts'
 import type { ProviderStore } from '../../../mirror/providers/provider-store.ts'
@@ -46,7 +47,7 @@ function acceptRequired(
   changes: MirrorError<'ACCEPT_REQUIRED'>['fields']['changes'],
 ): MirrorError<'ACCEPT_REQUIRED'> {
   const [first] = changes
-  const more = changes.length > 1 ? `, and ${changes.length - 1} more files` : ''
+  const more = changes.length > 1 ? `, and ${pluralize(changes.length - 1, 'more file')}` : ''
   const message =
     `${address} ${version} was republished with different content: ${first?.filename} was ${first?.held}, ` +
     `and is now ${first?.offered ?? 'not listed'}${more}; the cached files stay, unless you accept the change`
