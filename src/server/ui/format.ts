@@ -10,7 +10,7 @@ const COMMON_FIRST_WORDS = new Set(
     'it nothing someone something there they you',
     'after as at because before by for if in not on since to too until when while with without',
     'add ask cannot check could give leave raise remove see set try use wait',
-    'callers clients expected invalid subject treated unexpected unknown versions',
+    'callers clients expected invalid reading subject treated unexpected unknown usage versions',
   ].flatMap((words) => words.split(' ')),
 )
 

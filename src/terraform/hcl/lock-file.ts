@@ -42,11 +42,16 @@ export async function parseLockFile(text: string, file = LOCK_FILE_NAME): Promis
 export async function parseLockFileOfRequest(text: string, file: string): Promise<LockedProvider[]> {
   return withFileName(file, () => {
     const body = parseHcl(text)
-    const call = body.blocks.find((block) => block.type === 'module' && block.body.attributes.has('source'))
+    const call = body.blocks.find(isModuleCall)
     if (call === undefined) return readLockedProviders(body)
     const reason = 'Module call in a lock file: a lock file has only providers; warm the module block separately'
     throw new HclFileError(reason, call.line)
   })
+}
+
+/** Some tools lock modules in blocks with `hashes`, which no call has. */
+function isModuleCall({ type, body: { attributes } }: HclBlock): boolean {
+  return type === 'module' && attributes.has('source') && !attributes.has('hashes')
 }
 
 function withFileName(file: string, read: () => LockedProvider[]): LockedProvider[] {

@@ -61,7 +61,7 @@ test('the console shows a reload that strictAccess rejected, followed by the cur
   await configure([{}, { policy: undefined }])
   const { open } = await signInToConsole(mirror, getTestToken('oncall'))
   await configure([{ policy: undefined }, {}], true)
-  expect((await open('')).text).toMatch(/was rejected.*id0 has no policy.*id1 has no policy/s)
+  expect((await open('')).text).toMatch(/rejected its configuration.*id0 has no policy.*id1 has no policy/s)
   expect(mirror.logText).toContain('new bans and revocations are not in effect')
   await configure([{}], true)
   expect((await open('')).text).not.toContain('has no policy')

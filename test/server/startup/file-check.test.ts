@@ -164,7 +164,7 @@ test('a mirror starts with a token from a pipe, which can be read only once', as
 test("the console's overview names every file of a rejected reload, until a reload succeeds", async () => {
   const { open } = await signInToConsole(running, await readAdminToken(running))
   await running.reload({ ...PLAIN, upstream: { caFile: MISSING }, ...host({ caFile: GARBAGE }) })
-  expect((await open('')).text).toMatch(/change was rejected.*missing cannot be read.*garbage contains no PEM/s)
+  expect((await open('')).text).toMatch(/rejected its configuration.*missing cannot be read.*garbage contains no PEM/s)
   await running.reload(PLAIN)
-  expect((await open('')).text).not.toContain('change was rejected')
+  expect((await open('')).text).not.toContain('rejected its configuration')
 })

@@ -113,6 +113,51 @@ describe('refreshing a version', () => {
   })
 })
 
+describe.runIf(hasPrograms('git'))('an item that changes twice at its origin', () => {
+  const kinds = {
+    async provider() {
+      const publish = () =>
+        testbed.origin.publish({ provider: `${REGISTRY_HOST}/acme/twice`, version: '1.0.0', platforms: [LINUX] })
+      await publish()
+      await mirror.archive(`${REGISTRY_HOST}/acme/twice`, '1.0.0', LINUX)
+      return { q: `${REGISTRY_HOST}/acme/twice 1.0.0`, change: publish }
+    },
+    async module() {
+      const publish = (n: number) => publishModuleFiles(testbed.origin, 'acme/twice/aws', '1.0.0', { 'a.tf': `# ${n}` })
+      publish(100)
+      await fetchModuleFiles(mirror, 'acme/twice/aws', '1.0.0')
+      return { q: `${REGISTRY_HOST}/acme/twice/aws 1.0.0`, change: publish }
+    },
+    async repository() {
+      const repository = await testbed.publish('twice')
+      await testbed.clone(mirror, 'twice')
+      const change = async (n: number) => {
+        await repository.commit({ 'a.tf': `# ${n}` })
+        repository.git('tag', '--force', 'v1.0.0')
+      }
+      return { q: getGitItemName('twice'), change }
+    },
+  }
+  /** Sends the form of the button that accepts a change. */
+  async function accept(page: string): Promise<string> {
+    const inputs = page.matchAll(/type="hidden" name="(\w+)" value="([^"]*)"/g)
+    const fields = Object.fromEntries(Array.from(inputs, ([, name, value]) => [name, value]))
+    return (await operator.post('refresh', fields)).text
+  }
+
+  test.each(Object.entries(kinds))('a %s is an only copy, and is replaced only by what was shown', async (_, start) => {
+    const { q, change } = await start()
+    expect((await open('purge', q)).text).toContain('until they are fetched again')
+    await change(200)
+    const { text: shown } = await operator.post('refresh', { q })
+    expect((await open('purge', q)).text).toContain('This deletes an only copy')
+    await change(300)
+    const shownAgain = await accept(shown)
+    expect(extractMainText(shownAgain)).toMatch(/was not replaced .*changed again/)
+    expect(extractMainText(await accept(shownAgain))).toMatch(/were replaced|Accepted the move/)
+  })
+})
+
 describe('unpinning', () => {
   const q = `${WIDGET} 1.0.1`
 
@@ -137,6 +182,13 @@ describe('unpinning', () => {
     expect((await readAudit())[0]).toMatchObject({ action: 'unpin', result: 'refused' })
     expect(await send('unpin', { q: WIDGET })).toMatch(/^ Unpinned/)
     expect(await listPins()).toEqual([])
+  })
+
+  test("is offered for each entry on a set's page", async () => {
+    await pin('gone', `${WIDGET} 8.0.0 ${LINUX}`)
+    const [, link = ''] = /href="(unpin\?[^"]*)"/.exec((await operator.open('pin-set?name=gone')).html) ?? []
+    expect((await operator.open(link)).text).toContain('Removes 1 entry from the set gone')
+    await send('unpin', { q: `${WIDGET} 8.0.0` })
   })
 
   test('is offered for a pinned version that is not cached, and a second pin is audited as no change', async () => {

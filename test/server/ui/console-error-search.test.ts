@@ -140,6 +140,21 @@ describe('searching the console for an error', () => {
     expect(await findRejections(pasted)).toEqual(['acme/down UPSTREAM_STATUS'])
   })
 
+  test.each([
+    'https://host.test/a.zip?token=SECRET',
+    's3::https://host.test/a.zip?aws_access_key_secret=SECRET',
+    'git::ssh://git@host.test/acme/net.git?sshkey=SECRET',
+    'https://ci:ab/SECRET@host.test/x.git',
+    'oauth2:SECRET@host.test/x.git',
+    'TF_TOKEN_mirror=SECRET',
+    'Authorization: Bearer SECRET',
+    `SECRET${'a-_1'.repeat(8)}`,
+    `SECRET${'漢'.repeat(250)}`,
+  ])('nothing of %s that could be a secret is repeated', async (pasted) => {
+    const { status, url, html } = await search(pasted)
+    expect([status, `${url} ${html}`.includes('SECRET')]).toEqual([200, false])
+  })
+
   test('the message of a sidecar leads to the rejection at its parent, which does not know its request ID', async () => {
     await using sidecar = await startSidecarOf(mirror, HOST)
     const { error, code, request_id: id } = (await sidecar.index(`${HOST}/acme/missing`)).json()

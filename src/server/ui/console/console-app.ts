@@ -178,9 +178,9 @@ function addAction(
       return show(context, renderSentFormPage(form))
     }
     const result = await run(pageContext, form, change)
-    if (typeof result === 'string') return sendNoStoreRedirect(context, result)
-    markFormSent(context, form)
-    return show(context, result)
+    const hasFailed = typeof result !== 'string' && result.status !== undefined
+    if (!hasFailed) markFormSent(context, form)
+    return typeof result === 'string' ? sendNoStoreRedirect(context, result) : show(context, result)
   })
 }
 

@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
 import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
+import type { HtmlMarkup } from '../code-block.ts'
 import {
   paginateRows,
   readPageCursor,
@@ -15,7 +16,13 @@ import {
   renderStatusBadge,
 } from '../elements.ts'
 import { formatAsSentence, formatCountWithNoun, formatDayAndTime } from '../format.ts'
-import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage, renderItemLink } from './console-page.ts'
+import {
+  buildConsoleUrl,
+  type ConsolePageContext,
+  hasWriteRole,
+  type RenderedConsolePage,
+  renderItemLink,
+} from './console-page.ts'
 
 const REPLICA_ONLY = ' The bucket could not be listed, so archives and sizes are only those at this replica.'
 
@@ -53,6 +60,7 @@ export async function renderPinSetPage(context: ConsolePageContext): Promise<Ren
   const entries = renderHtmlTable('Entries of this pin set', page.rows, [
     { title: 'Item', cell: (item) => renderItemLink(context, item) },
     { title: 'Covers', cell: describeScope },
+    hasWriteRole(context) && { title: 'Action', style: 'short', cell: renderUnpinLink },
   ])
   const commits = renderHtmlTable('Git refs of this pin set', refs, [
     { title: 'Repository', cell: ({ repository }) => renderItemLink(context, repository) },
@@ -65,6 +73,10 @@ ${incomplete && html`<div class="notice"><p><strong>This set is incomplete.</str
 ${renderSection('Entries', formatCountWithNoun(items.length, 'entry'), html`${entries}${items.length > page.rows.length && renderPager(url, '', page)}`)}
 ${refs.length > 0 && renderSection('Git refs', 'The commits that an export delivers', commits)}`
   return { title: `Pin set ${name}`, tab: 'Pins', main }
+}
+
+function renderUnpinLink(item: string): HtmlMarkup {
+  return html`<a href="${buildConsoleUrl('unpin', { q: item })}" aria-label="Unpin ${item}">Unpin…</a>`
 }
 
 function describeScope(item: string): string {

@@ -1,10 +1,13 @@
+import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import type { PurgeResult } from '../../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
-import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
+import type { CatalogEntry, CatalogItem } from '../../operations/catalog/catalog-entry.ts'
 import { describeCatalogUsageLag, renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import type { HtmlContent } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
@@ -18,6 +21,9 @@ import {
 } from './console-page.ts'
 import { formatArchiveCount, type ItemAction } from './item-action.ts'
 import { findItemFetches } from './item-usage.ts'
+
+/** In a fleet, the records of only copies are in the bucket. */
+const CHECK_MS = 5_000
 
 export const purgeItemAction: ItemAction = {
   async describe(context, subject) {
@@ -35,9 +41,7 @@ export const purgeItemAction: ItemAction = {
         `Deletes ${formatArchiveCount(items.length)} (${prettyBytes(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
         pinned > 0 && `Keeps ${formatCountWithNoun(pinned, 'pinned archive')}.`,
         ...usage,
-        catalog.isSealed(cached)
-          ? 'This mirror is sealed, so clients cannot get them until you import them again.'
-          : 'The next client waits until they are fetched again.',
+        await describeConsequence(context, subject, items),
         renderBucketFailureNotice(catalog),
       ],
       options: renderCheckbox(
@@ -59,6 +63,35 @@ export const purgeItemAction: ItemAction = {
     const { title, effects } = describeResult(context, subject, result)
     return renderActionResultPage(title, effects, buildConsoleUrl('item', { q: name }))
   },
+}
+
+/** What clients get after the purge. */
+async function describeConsequence(
+  context: ConsolePageContext,
+  subject: ConsoleItem,
+  items: readonly CatalogItem[],
+): Promise<HtmlContent> {
+  if (context.catalog.isSealed(subject.cached))
+    return 'This mirror is sealed, so clients cannot get them until you import them again.'
+  const check = hasOnlyCopy(context, subject, items)
+  const isLost = await awaitUnlessAborted(check, AbortSignal.timeout(CHECK_MS)).catch(() => undefined)
+  if (isLost === undefined) return 'It could not be checked whether the origin still has them.'
+  if (!isLost) return 'The next client waits until they are fetched again.'
+  return html`<strong>This deletes an only copy.</strong> Its origin has changed it, or cannot provide it again, so clients that need it will fail.`
+}
+
+async function hasOnlyCopy(
+  { operations }: ConsolePageContext,
+  { kind, address }: ConsoleItem,
+  items: readonly CatalogItem[],
+): Promise<boolean> {
+  if (kind === 'repository') {
+    const { findings } = await operations.explain.explain(address, undefined)
+    return findings.some(({ verdict, code }) => verdict === 'changed' || code === 'MODULE_NOT_FOUND')
+  }
+  const archives = items.filter((item): item is CachedItem => 'digest' in item && 'cachedAt' in item)
+  for (const archive of archives) if (await operations.isOnlyCopy(archive)) return true
+  return false
 }
 
 /** The history also has the callers that needed only metadata, and in a fleet it is more recent than the downloads. */

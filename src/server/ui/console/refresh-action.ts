@@ -1,10 +1,11 @@
 import { hasErrorCode } from '../../../base/errors.ts'
 import { toChangedRefreshResult } from '../../operations/refresh/changed-result.ts'
+import type { HtmlContent } from '../elements.ts'
 import { renderActionResultPage, renderCheckbox } from './action.ts'
 import type { ConsoleItem } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import type { ItemAction } from './item-action.ts'
-import { describeAcceptConsequence, listRefreshEffects } from './refresh-effects.ts'
+import { describeAcceptConsequence, identifyOffer, listRefreshEffects } from './refresh-effects.ts'
 
 export const refreshItemAction: ItemAction = {
   usesRef: true,
@@ -21,14 +22,31 @@ export const refreshItemAction: ItemAction = {
     const name = stripDefaultOrigin(context, subject.nameWithRef)
     const back = buildConsoleUrl('item', { q: subject.nameWithRef })
     try {
-      const result = await context.operations.refresh.refresh(request, { accept: form.has('accept'), audit })
+      const refresh = (accept: boolean) => context.operations.refresh.refresh(request, { accept, audit })
+      const shown = form.get('shown')
+      const result = await (shown === null ? refresh(form.has('accept')) : acceptIfShown(shown, refresh))
       return renderActionResultPage(`Refreshed ${name}`, listRefreshEffects(context, subject, result), back)
     } catch (error) {
       const { title, effects } = explainFailure(context, subject, error)
       const { status } = context.report(error)
+      const hasChangedAgain = form.has('shown') && hasErrorCode(error, 'ACCEPT_REQUIRED')
+      if (hasChangedAgain) effects.unshift('It has changed again since you compared it.')
       return { ...renderActionResultPage(`${name} ${title}`, effects, back), status }
     }
   },
+}
+
+/**
+ * Accepts a change only if the origin still has what the operator has seen.
+ * @throws MirrorError `ACCEPT_REQUIRED` with the newer change
+ */
+async function acceptIfShown<Result>(shown: string, refresh: (accept: boolean) => Promise<Result>): Promise<Result> {
+  try {
+    return await refresh(false)
+  } catch (error) {
+    if (!hasErrorCode(error, 'ACCEPT_REQUIRED') || identifyOffer(error.fields) !== shown) throw error
+    return await refresh(true)
+  }
 }
 
 function describeRefresh({ kind, version, ref, cached: { origin } }: ConsoleItem) {
@@ -54,7 +72,11 @@ function describeRefresh({ kind, version, ref, cached: { origin } }: ConsoleItem
 }
 
 /** @throws `error`, unless it is a finding of the refresh */
-function explainFailure(context: ConsolePageContext, subject: ConsoleItem, error: unknown) {
+function explainFailure(
+  context: ConsolePageContext,
+  subject: ConsoleItem,
+  error: unknown,
+): { title: string; effects: HtmlContent[] } {
   if (hasErrorCode(error, 'ACCEPT_REQUIRED')) {
     const effects = listRefreshEffects(context, subject, toChangedRefreshResult(error))
     return { title: 'was not replaced', effects }

@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import { html } from 'hono/html'
 import type { RefreshResult } from '../../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
@@ -14,6 +15,7 @@ const MAX_ENTRIES = 50
 
 type Result = DeepReadonly<RefreshResult>
 type RefChange = NonNullable<Result['updatedRefs']>[number]
+type Offer = Pick<Result, 'changes' | 'frozenTags'>
 
 /** Says what a refresh found and did, with a button for each change that can be accepted. */
 export function listRefreshEffects(context: ConsolePageContext, subject: ConsoleItem, result: Result): HtmlContent[] {
@@ -28,6 +30,13 @@ export function describeAcceptConsequence(kind: CatalogKind): string {
     : 'If you accept the change, clients whose lock files have the original checksums will fail.'
 }
 
+/** Equal for two refreshes that found the same new files or commits at the origin. */
+export function identifyOffer({ changes, frozenTags = [] }: Offer): string {
+  const files = changes.map(({ filename, offered }) => `${filename} ${offered}`)
+  const tags = frozenTags.map(({ ref, to }) => `${ref} ${to}`)
+  return hash('sha256', [...files, ...tags].sort().join('\n'))
+}
+
 function listReleaseEffects(context: ConsolePageContext, subject: ConsoleItem, result: Result): HtmlContent[] {
   const { outcome, added, changes } = result
   const describeChange = ({ filename, held, offered }: Result['changes'][number]) =>
@@ -37,7 +46,7 @@ function listReleaseEffects(context: ConsolePageContext, subject: ConsoleItem, r
     describeAdded('New', added),
     ...listFirst(changes, 'changed file', describeChange),
     outcome === 'changed' &&
-      html`${describeAcceptConsequence(subject.kind)}${renderAcceptButton(context, subject.name, 'Replace the files')}`,
+      html`${describeAcceptConsequence(subject.kind)}${renderAcceptButton(context, subject.name, 'Replace the files', result)}`,
   ]
 }
 
@@ -66,7 +75,8 @@ function listRepositoryEffects(context: ConsolePageContext, result: Result): Htm
   return effects.some(Boolean) ? effects : ['Nothing has changed.']
 }
 
-function describeFrozenTag(context: ConsolePageContext, address: string, { ref, from, to }: RefChange): HtmlMarkup {
+function describeFrozenTag(context: ConsolePageContext, address: string, tag: RefChange): HtmlMarkup {
+  const { ref, from, to } = tag
   const served =
     from === null
       ? 'Its original commit is lost, so the tag is not served.'
@@ -76,7 +86,7 @@ function describeFrozenTag(context: ConsolePageContext, address: string, { ref, 
     return html`The origin deleted the release tag ${renderBreakableName(ref)}. ${served} To forget the tag, <a href="${purge}">purge the repository</a> and forget its checksums.`
   }
   return html`The origin moved the release tag ${renderBreakableName(ref)} to <code>${to}</code>. ${served} Ask the publisher why it moved. ${describeAcceptConsequence('repository')}
-${renderAcceptButton(context, `${address} ${ref}`, `Accept the move of ${ref}`)}`
+${renderAcceptButton(context, `${address} ${ref}`, `Accept the move of ${ref}`, { changes: [], frozenTags: [tag] })}`
 }
 
 function describeUpdatedRef({ ref, from, to }: RefChange): HtmlMarkup {
@@ -85,8 +95,9 @@ function describeUpdatedRef({ ref, from, to }: RefChange): HtmlMarkup {
   return to === null ? html`${name} was deleted.` : html`${name} moved from <code>${from}</code> to <code>${to}</code>.`
 }
 
-function renderAcceptButton(context: ConsolePageContext, q: string, label: string): HtmlMarkup {
-  const form = { action: buildConsoleUrl('refresh', { q }), fields: Object.entries({ q, accept: 'on' }) }
+function renderAcceptButton(context: ConsolePageContext, q: string, label: string, offer: Offer): HtmlMarkup {
+  const fields = Object.entries({ q, accept: 'on', shown: identifyOffer(offer) })
+  const form = { action: buildConsoleUrl('refresh', { q }), fields }
   return renderActionForm(
     context,
     form,
