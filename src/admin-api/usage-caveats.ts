@@ -15,7 +15,7 @@ export function listUsageHistoryCaveats(
       : `callers may have been dropped up to ${formatTime(droppedUntil)}, but it has the last fetch of each version`
   return [
     `the history reaches back to ${formatTime(since)}; ${dropped}`,
-    'clients that use their own copy are not recorded, and a crash can lose the latest fetches',
+    'clients that use their own copy are not recorded, and a crash can lose the latest fetches, or count a download that it interrupted',
     isFleet !== false && 'in a fleet, fetches at other replicas can take a minute to appear',
     listed &&
       `${listed.project ?? listed.caller} requested the version list of ${listed.item} (${formatTime(listed.lastFetchedAt)}) without a recorded fetch, and may have its own copy`,

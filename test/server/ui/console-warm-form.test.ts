@@ -85,3 +85,22 @@ test.each([
 test('Cancel sends the text back to the form', async () => {
   expect((await preview(WIDGET)).html).toContain('<button formaction="warm-preview" name="edit">Cancel')
 })
+
+test('a list that is cached can be run, which ends the alert about the last job', async () => {
+  const readOverview = async () => (await operator.open('')).text
+  const alert = 'The last warm job had failures'
+  await operator.post('warm', { text: `${NET} 1.0.0\nacme/none` })
+  await expect.poll(readOverview).toContain(alert)
+  expect((await preview(`${NET} 1.0.0\nacme/none`)).text).not.toContain('Run it anyway')
+  expect((await preview(`${NET} 1.0.0`)).text).toMatch(/There is nothing to fetch.*Run it anyway/)
+  await operator.post('warm', { text: `${NET} 1.0.0` })
+  await expect.poll(readOverview).not.toContain(alert)
+})
+
+test.each([
+  ['no available releases match the given constraints 9.9.9', 'makes no request that could be rejected'],
+  ['invalid authentication credentials', 'seems to be about credentials'],
+])('an error about a cached item that matches no rejection gets its own advice: %s', async (error, advice) => {
+  const { location = '' } = (await operator.post('search', { q: `Error: module ${NET}: ${error}` })).headers
+  expect((await operator.open(location)).text).toContain(advice)
+})

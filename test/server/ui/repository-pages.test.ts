@@ -21,7 +21,7 @@ test.runIf(hasPrograms('git'))(
 
     const { open, post } = await signInToConsole(mirror, await readAdminToken(mirror))
     expect((await open(`item?q=${encodeURIComponent(getGitItemName('net'))}`)).text).toMatch(
-      /Last fetched by .* 127\.0\.0\.1/,
+      /Last fetched by .* 127\.0\.0\.1.* does not know which ref a caller used/,
     )
     expect((await post('verify', { q: getGitItemName('net') })).status).toBe(303)
     expect((await post('purge', { q: getGitItemName('net') })).text).toContain('Deleted 1 archive')

@@ -1,4 +1,6 @@
 import { html } from 'hono/html'
+import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import type { AdminOperations } from '../../admin/operations.ts'
 import type { AdminOperator, OperatorAuthenticator } from '../../admin/operators.ts'
 import type { CatalogOrManualPageRequest, HtmlPageResponse } from '../../http/routes/page-routes.ts'
@@ -54,6 +56,7 @@ const TABS = {
   Audit: 'audit',
 }
 const MAX_NAMED_CALLERS = 3
+const PAGE_PART_WAIT_MS = 5_000
 const NO_HISTORY: ActivityHistory = { hours: [], rejections: [], fetches: [], lists: [], coverage: {} }
 const SEARCH_INPUT = html`<input type="search" name="q" required aria-label="Error, request ID, project, caller or item" placeholder="Error, project or item">`
 const STYLE = `${CONTENT_PAGE_CSS}:root{--width:80rem}
@@ -156,13 +159,23 @@ export async function renderOrErrorNotice(
   }
 }
 
+/**
+ * Waits a few seconds for the data of one part of a page, so that an unresponsive bucket does not hold up the page.
+ * @throws MirrorError `OVERLOADED`, or any error of `work`
+ */
+export function awaitPagePart<T>(part: string, work: Promise<T>): Promise<T> {
+  const message = `reading the ${part} is taking a long time; reload the page in a moment`
+  const createError = () => new MirrorError('OVERLOADED', message, { limit: part })
+  return awaitUnlessAborted(work, AbortSignal.timeout(PAGE_PART_WAIT_MS), createError)
+}
+
 /** The history, or an empty one with a notice, so that items can be explained while the bucket is down. */
 export async function readConsoleActivityOrEmpty({
   operations,
   report,
 }: ConsolePageContext): Promise<{ history: ActivityHistory; failure?: HtmlMarkup }> {
   try {
-    return { history: await operations.activity.read() }
+    return { history: await awaitPagePart('history', operations.activity.read()) }
   } catch (error) {
     return { history: NO_HISTORY, failure: renderErrorNotice(report(error)) }
   }

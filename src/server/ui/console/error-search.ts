@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import { AUTHENTICATION_ERROR_CODES } from '../../../base/errors.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -24,12 +25,18 @@ export function renderClientErrorMatches(
     const basis = hasItems ? '' : 'Matched by the kind of error, for any item'
     return html`${renderSection('Rejected requests', basis, renderTable(matches))}${items}`
   }
-  const advice = hasItems
-    ? 'Open the item to see whether the mirror has the version or ref that the client needs.'
-    : 'The text names no item or error code that is in the history. If it is only part of the error, paste all of it.'
+  const advice = adviseWithoutMatch(clues)
   const caveat = 'If the client used a sidecar, the cause may be in the sidecar’s log.'
   return html`${renderEmptyState('No rejected request matches', html`<p class="soft">${advice} ${caveat}</p>`)}${items}
 ${rejections.length > 0 && renderSection('Recent rejections', 'They may be unrelated', renderTable(rejections))}`
+}
+
+function adviseWithoutMatch({ addresses, terms }: ClientErrorClues): string {
+  if (AUTHENTICATION_ERROR_CODES.some((code) => terms.has(code)))
+    return 'The error seems to be about credentials. Check that the client sends a valid token for the mirror’s host.'
+  const pasteAll = 'If the text is only part of the error, paste all of it.'
+  if (addresses.length === 0) return `The text names no item or error code that is in the history. ${pasteAll}`
+  return `A client that finds no matching version or ref in the mirror’s list makes no request that could be rejected. If that is the error, search for the address with the version or ref that the client needs. Rejected tokens are listed under “Access”, without an item. ${pasteAll}`
 }
 
 function renderNamedItems(context: ConsolePageContext, { addresses, ref }: ClientErrorClues): HtmlMarkup {

@@ -39,6 +39,7 @@ import { renderRejectedRequestsTable } from './rejections.ts'
 import { CALLERS_NOT_RECORDED_NOTICE, renderUsageCaveats, renderUsageHistoryTable } from './usage-page.ts'
 
 const MAX_CALLERS = 20
+const REPOSITORY_FETCHES_NOTE = html`<p class="note">These callers fetched the repository. Git clones all of it, so the mirror does not know which ref a caller used, or whether its <code>init</code> then failed.</p>`
 
 /** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
 export async function renderItemPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
@@ -80,9 +81,10 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
     html`<div class="pager"><a href="${buildConsoleUrl('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : CALLERS_NOT_RECORDED_NOTICE}</p>`
   const fetchList = fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))
+  const scope = subject.kind === 'repository' && fetches.length > 0 && REPOSITORY_FETCHES_NOTE
   const caveats = activity.recordsCallers && renderUsageCaveats(context, coverage)
   return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
-${renderSection('Last fetched by', '', html`${fetchList}${more}${caveats}`)}`
+${renderSection('Last fetched by', '', html`${fetchList}${more}${scope}${caveats}`)}`
 }
 
 /** The platforms of a version, or the versions of an address. */

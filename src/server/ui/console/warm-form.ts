@@ -64,6 +64,9 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
   // An item to fetch has a reason only if its dependencies are unknown.
   const unreadModules = fetch.filter(({ reason }) => reason !== undefined).length
   const count = `${formatCountWithNoun(fetch.length, 'item')}${unreadModules > 0 ? ' and any dependencies' : ''}`
+  const canSucceed = held.length > 0 && failures.length === 0
+  // A job that succeeds ends the alert about the last one, even if it fetches nothing.
+  const button = fetch.length > 0 ? `Fetch ${count}` : canSucceed && 'Run it anyway'
   return renderConfirmationPage(context, {
     title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
     effects: [
@@ -77,7 +80,7 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
     ],
     action: 'warm',
     fields: [...form].filter(([name]) => name !== 'csrf'),
-    button: fetch.length > 0 && `Fetch ${count}`,
+    button,
     back: CANCEL_BUTTON,
   })
 }
