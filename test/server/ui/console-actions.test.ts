@@ -215,6 +215,15 @@ describe('forms', () => {
     expect([status, await readAudit()]).toEqual([200, before])
   })
 
+  test('a form that starts a job counts as sent, but one that failed does not', async () => {
+    const form = '0123456789ab'
+    await mirror.archive(WIDGET, '1.0.1', LINUX)
+    const started = await operator.post('verify', { q: `${WIDGET} 1.0.1`, form })
+    const failed = await operator.post('refresh', { q: `${REGISTRY_HOST}/acme/never/aws 1.0.0`, form })
+    expect([started.status, started.headers['set-cookie']?.[0]]).toEqual([303, expect.stringContaining(form)])
+    expect(failed.headers['set-cookie']).toBeUndefined()
+  })
+
   test.each([
     ['http://console.example/console/purge?q=a%2Fb', 'purge?q=a%2Fb'],
     ['http://console.example/console/proxy/console/job?id=1', 'job?id=1'],

@@ -36,10 +36,11 @@ test('behind a costly module, others wait a limited time, and a refused one does
   void reader.renderReadme('costly', 'costly')
   while (run.mock.calls.length < 2) await new Promise(setImmediate)
   expect(await reader.renderReadme('refused', 'refused')).toMatchObject({ isLasting: true })
-  const setTimer = vi.spyOn(globalThis, 'setTimeout')
-  const waiting = reader.renderReadme('ordinary', 'ordinary')
-  while (!setTimer.mock.calls.some(([, ms]) => ms === 10_000)) await new Promise(setImmediate)
-  setTimer.mockRestore()
-  vi.advanceTimersByTime(10_000)
+  let hasEnded = false
+  const waiting = reader.renderReadme('ordinary', 'ordinary').finally(() => (hasEnded = true))
+  while (!hasEnded) {
+    await new Promise(setImmediate)
+    vi.advanceTimersByTime(10_000)
+  }
   expect(await waiting).toEqual({ problem: expect.stringContaining('busy'), isLasting: false })
 })
