@@ -7,6 +7,7 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { type HtmlContent, renderEmptyState, renderHtmlTable, renderPageHeading, renderSection } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
 import {
+  awaitPagePart,
   buildConsoleUrl,
   type ConsolePageContext,
   type RenderedConsolePage,
@@ -24,7 +25,7 @@ const PRECISION_MS = 60_000
 export async function renderCallerPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { activity } = context.operations
   const name = context.url.searchParams.get('name') ?? ''
-  const history = await activity.read()
+  const history = await awaitPagePart('history', activity.read())
   const rejections = history.rejections.filter(isBy(name))
   const requests = renderRecentRequests(context, history, name)
   const why = activity.recordsCallers

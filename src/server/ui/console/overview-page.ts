@@ -1,7 +1,5 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
-import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
-import { MirrorError } from '../../../base/errors.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
 import type { ActivityHistory, HourlyTraffic } from '../../operations/activity/activity-history.ts'
 import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
@@ -11,7 +9,7 @@ import { formatCountWithNoun, formatDayAndTime, formatRelativeTime } from '../fo
 import { renderRadioGroup } from '../radio-group.ts'
 import { findConsoleAlerts, formatOriginName, type OverviewPageData } from './alerts.ts'
 import type { ConsoleAlert } from './console-alert.ts'
-import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
+import { awaitPagePart, buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
 import { renderStatusIcon } from './icon.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
@@ -20,8 +18,6 @@ import { formatSvgPercent, renderTrafficPlots, TIME_RANGE_RADIO_GROUP } from './
 const WEEK_MS = 7 * 24 * HOUR_MS
 const MAX_ALERTS = 8
 const MAX_REPOSITORIES = 10
-/** A part that takes longer, such as an unresponsive bucket, is reported as a failure. */
-const BUCKET_WAIT_MS = 5_000
 const ALERT_SCOPE = ' Alerts about origins, the disk and the configuration cover only this replica.'
 const HISTORY_SCOPE = html`<p class="note">This covers all replicas, but can lack the last minute.</p>`
 
@@ -31,9 +27,9 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
   const failures = new Map<string, HtmlMarkup>()
   const attempt = async <T>(part: string, work: () => T | Promise<T>): Promise<T | undefined> => {
     try {
-      return await awaitUnlessAborted(Promise.resolve(work()), AbortSignal.timeout(BUCKET_WAIT_MS))
+      return await awaitPagePart(part, Promise.resolve(work()))
     } catch (error) {
-      failures.set(part, renderErrorNotice(report(error instanceof DOMException ? tooSlow(part) : error)))
+      failures.set(part, renderErrorNotice(report(error)))
       return undefined
     }
   }
@@ -83,12 +79,6 @@ ${operations.fleet && renderSection('Bucket', 'Shared by all replicas', bucketUs
 ${diskSection(context, statistics, activity?.hours)}
 ${originSection(context, origins)}`
   return { title, tab: 'Overview', main }
-}
-
-function tooSlow(part: string): MirrorError {
-  return new MirrorError('OVERLOADED', `reading the ${part} is taking a long time; reload the page in a moment`, {
-    limit: part,
-  })
 }
 
 function renderAlerts(alerts: readonly ConsoleAlert[]): HtmlMarkup {

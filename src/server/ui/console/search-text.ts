@@ -1,3 +1,4 @@
+import { AUTHENTICATION_ERROR_CODES } from '../../../base/errors.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import { getAddressFromItemName } from '../../operations/names/name-query.ts'
@@ -45,7 +46,7 @@ function reduceToClues(text: string, history: ActivityHistory, known: readonly s
     addresses,
     ref === undefined ? [] : [`?ref=${ref.slice(0, MAX_NAME_LENGTH)}`],
     findTerms(history.rejections.flatMap(({ item }) => item.split(' ').slice(1))),
-    findTerms(history.rejections.map(({ code }) => code)),
+    findTerms([...history.rejections.map(({ code }) => code), ...AUTHENTICATION_ERROR_CODES]),
   ]
   return ['Error: pasted text', ...clues.flatMap((each) => each.slice(0, MAX_CLUES_OF_A_KIND))].join(' ')
 }
