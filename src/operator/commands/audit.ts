@@ -69,6 +69,7 @@ function formatTarget(line: AuditLogLine): string {
   const details = [
     part && 'continued',
     kept && `kept by a pin: ${listFirst(kept, 3)}`,
+    Array.isArray(options.accepted) && `accepted: ${listFirst(options.accepted, 3)}`,
     unchanged && 'nothing changed',
     failures && `${failures} failed`,
     sha256 && `SHA-256 ${sha256}`,

@@ -162,6 +162,12 @@ async function choosePath(
       `in a fleet, name the origin too, as in ${formatItemArgument({ ...item, origin: 'registry.terraform.io' })}`,
     )
   }
+  if (forget && item.origin === undefined && cached.items.length === 0) {
+    const name = formatItemArgument(item)
+    throw new CommandError(
+      `nothing is cached for ${name}, so its origin is unknown. To forget its checksums, add the host: HOST/${name}`,
+    )
+  }
   const origin = item.origin ?? resolveItemArgumentOrigin(item, cached)
   const { items } = cached
   if (items.length === 0) await suggestRepository(client, [origin, ...item.path].join('/'))

@@ -12,6 +12,8 @@ import { warmUncachedInHouseItemAndRetry } from '../uncached-items.ts'
 
 /** Includes all retries against a slow origin. */
 const TIMEOUT_MS = 300_000
+/** Also includes the downloads of the replaced archives. */
+const ACCEPT_TIMEOUT_MS = 1_800_000
 
 const NOTES = `
 If the origin has changed a version, the command exits with 1 unless you pass --accept.`
@@ -56,7 +58,7 @@ async function refresh(command: Command, args: readonly string[], options: Optio
       schema: RefreshResult,
       // For a moved tag, the error message has both commits.
       ...(hasGitSourcePrefix(address) && !json ? {} : { alsoStatus: 409 }),
-      timeoutMs: TIMEOUT_MS,
+      timeoutMs: accept ? ACCEPT_TIMEOUT_MS : TIMEOUT_MS,
     })
   const result = await warmUncachedInHouseItemAndRetry(client, args, send).catch(async (error: unknown) => {
     if (error instanceof AdminApiError) await suggestRepository(client, address)

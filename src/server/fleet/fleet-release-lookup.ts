@@ -78,7 +78,11 @@ export class FleetReleaseLookup implements FleetReleaseSync {
   }
 
   hasArchive(id: ProviderReleaseId, platform: string): boolean {
-    return this.#unread.has(formatReleaseId(id)) || this.#sync.storedPlatforms(id).includes(platform)
+    return this.#unread.has(formatReleaseId(id)) || this.storedPlatforms(id).includes(platform)
+  }
+
+  storedPlatforms(id: ProviderReleaseId): readonly string[] {
+    return this.#sync.storedPlatforms(id)
   }
 
   /** False if the bucket was not read. */

@@ -16,6 +16,7 @@ const releases: FleetReleaseSync = {
   invalidate: () => false,
   checked() {},
   hasArchive: () => false,
+  storedPlatforms: () => [],
 }
 
 const archives: FleetArchiveSync = {

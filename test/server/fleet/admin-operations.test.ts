@@ -42,6 +42,8 @@ describe('admin operations at a replica that has nothing cached', () => {
         outcome: 'replaced',
       })
     }
+    expect((await fleet.objects('')).join()).toContain(digest)
+    fleet.origin.fault({ kind: 'archive' }, { status: 503 })
     await expect.poll(() => fetchDeclaredDigest(holder, '1.0.0')).toBe(digest)
     expect(await downloadWidgetProvider(holder, '1.0.0')).toBe(digest)
     await expect.poll(() => fetchModuleFiles(holder, NET_MODULE, '1.0.0')).toEqual({ 'main.tf': '# new\n' })

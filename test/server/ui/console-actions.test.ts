@@ -58,7 +58,9 @@ describe.runIf(hasPrograms('git'))('refreshing a repository', () => {
     expect(json.frozenTags).toEqual([{ ref: 'v1.0.0', from: first, to: second }])
 
     expect(await send('refresh', { q: `${q} v1.0.0`, accept: 'on' })).toContain(`Clients now get commit ${second}`)
-    expect((await readAudit())[0]).toMatchObject({ target: `${q} v1.0.0`, effect: 'replaced' })
+    const options = { accepted: [`v1.0.0 from ${first} to ${second}`] }
+    expect((await readAudit())[0]).toMatchObject({ target: `${q} v1.0.0`, effect: 'replaced', options })
+    expect((await readAudit()).filter(({ effect }: { effect?: string }) => effect === 'replaced')).toHaveLength(1)
   })
 
   test('never advises accepting a lost tag, which only a purge can forget', async () => {

@@ -28,6 +28,8 @@ export interface FleetReleaseSync {
    * True if the bucket had the archive of a platform (`OS_ARCH`) at the last read, or is unreadable and may have it.
    */
   hasArchive(id: ProviderReleaseId, platform: string): boolean
+  /** The platforms (`OS_ARCH`) whose archive the bucket had at the last read. */
+  storedPlatforms(id: ProviderReleaseId): readonly string[]
 }
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */

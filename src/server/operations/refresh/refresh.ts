@@ -14,6 +14,13 @@ import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
 import { assertItemOriginServed, type CallerAccessView } from '../../mirror/view.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
+import type { CachedPlatforms } from './replaced-archives.ts'
+
+export interface RefreshOptions {
+  readonly accept: boolean
+  /** With `accept`, gets what is cached right before the change. Pass that to `fetchReplacedArchives` afterward. */
+  readonly onAccepting?: (cached: CachedPlatforms) => void
+}
 
 export interface CachedItemRefresherParts {
   readonly kinds: OperationsByItemKind
@@ -41,7 +48,10 @@ export class CachedItemRefresher {
    *   `INVALID_ADDRESS`, `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`, verification codes, `UPSTREAM_*`,
    *   `STORAGE_*`
    */
-  async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
+  async refresh(
+    request: Omit<RefreshRequest, 'accept'>,
+    { accept, onAccepting }: RefreshOptions,
+  ): Promise<RefreshResult> {
     const { kinds, sources, view, defaultHost, deadlineMs } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
     const version = request.version === undefined ? undefined : parseItemVersionOrThrow(item.kind, request.version)
@@ -53,6 +63,8 @@ export class CachedItemRefresher {
     operations.clearRejections?.(version)
     if (version !== undefined) {
       await fetchList()
+      if (accept && operations.cachedPlatforms !== undefined)
+        onAccepting?.({ id: { ...item, version }, platforms: await operations.cachedPlatforms(version) })
       const parent = sources.parentOf?.(item.address.hostname)?.host
       const refreshed = await operations.refresh(version, { accept }).catch((error: unknown) => {
         throw nameParent(error, parent)

@@ -135,11 +135,11 @@ test.runIf(hasPrograms('git'))(
     await post(online, '/refresh', { address: name, version: 'v1.0.0', accept: true })
     expect((await readEffects(online, 'refresh')).sort()).toEqual([
       'added net v1.1.0',
-      'replaced net main',
       'replaced net v1.0.0',
+      'updated net main',
     ])
     await transfer()
-    expect((await readEffects(sealed, 'import')).slice(0, 2).sort()).toEqual(['added net v1.1.0', 'replaced net main'])
+    expect((await readEffects(sealed, 'import')).slice(0, 2).sort()).toEqual(['added net v1.1.0', 'updated net main'])
   },
 )
 
@@ -245,7 +245,6 @@ test('after random operations, some interrupted, a search finds each version tha
         .filter((line) => line.versions?.includes(version))
         .map((line) => line.effect)
       const cacheChange = after.has(version) ? 'added' : 'removed'
-      // A replaced archive is removed, and downloaded when it is next needed.
       const effect = name === 'accept' ? 'replaced' : cacheChange
       if (before.get(version) === after.get(version)) {
         expect(

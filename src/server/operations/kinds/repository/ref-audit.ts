@@ -1,4 +1,8 @@
-import { formatRepositoryAddress, type RepositoryAddress } from '../../../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  isReleaseTagRef,
+  type RepositoryAddress,
+} from '../../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../../mirror/repositories/repository-parts.ts'
 import type { AuditEffect, AuditEffects } from '../../audit/audited-change.ts'
 import { shortRefName } from './cached-refs.ts'
@@ -25,12 +29,13 @@ export async function withRefAudit<T>(
     // No update empties a copy, so it was purged meanwhile, or cannot be read.
     for (const ref of after.size === 0 ? [] : new Set([...before.keys(), ...after.keys()])) {
       if (before.get(ref) === after.get(ref) || shortRefName(ref) === ref) continue
-      audit.note(getChangedRefEffect(before.get(ref), after.get(ref)), [`${name} ${shortRefName(ref)}`])
+      audit.note(getChangedRefEffect(ref, before.get(ref), after.get(ref)), [`${name} ${shortRefName(ref)}`])
     }
   }
 }
 
-function getChangedRefEffect(oldCommit: string | undefined, newCommit: string | undefined): AuditEffect {
+function getChangedRefEffect(ref: string, oldCommit: string | undefined, newCommit: string | undefined): AuditEffect {
   if (oldCommit === undefined) return 'added'
-  return newCommit === undefined ? 'removed' : 'replaced'
+  if (newCommit === undefined) return 'removed'
+  return isReleaseTagRef(ref) ? 'replaced' : 'updated'
 }
