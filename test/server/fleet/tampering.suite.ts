@@ -70,7 +70,7 @@ export function describeBucketTampering(openFleet: () => Promise<TestFleet>): vo
       const replica = await fleet.start()
       await cacheWidgetInBucket(fleet, replica, '1.0.0')
       const older = await fleet.read(releaseObjectName('1.0.0'))
-      const newer = await publishWidgetProvider(fleet.origin, '1.0.0')
+      const newer = await publishWidgetProvider(fleet.origin, '1.0.0', { platforms: ['linux_amd64', 'darwin_arm64'] })
       await expectAdminSuccess(replica, 'POST /refresh', {
         address: `${REGISTRY_HOST}/${WIDGET_PROVIDER}`,
         version: '1.0.0',
@@ -78,10 +78,8 @@ export function describeBucketTampering(openFleet: () => Promise<TestFleet>): vo
       })
       await fleet.overwrite(releaseObjectName('1.0.0'), older)
       await replica.restart()
-      expect([await fetchDeclaredDigest(replica, '1.0.0'), await downloadWidgetProvider(replica, '1.0.0')]).toEqual([
-        newer,
-        INVALID,
-      ])
+      const uncached = await replica.archive(WIDGET_PROVIDER, '1.0.0', 'darwin_arm64')
+      expect([await downloadWidgetProvider(replica, '1.0.0'), getDigestOrError(uncached)]).toEqual([newer, INVALID])
       expect(replica.logText).toContain('it is older than one that this replica has seen')
     })
 

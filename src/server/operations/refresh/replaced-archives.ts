@@ -25,6 +25,8 @@ export async function fetchReplacedArchives(
   { id, platforms }: CachedPlatforms,
 ): Promise<void> {
   const operations = dispatchByItemKind(kinds, id)
+  // The version may have been forgotten meanwhile.
+  if (!(await operations.isCached(id.version))) return
   const kept = new Set(await operations.cachedPlatforms?.(id.version))
   const failures = new Map<string, MirrorError>()
   const fetch = async (name: string): Promise<void> => {
