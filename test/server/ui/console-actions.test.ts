@@ -157,6 +157,7 @@ describe.runIf(hasPrograms('git'))('an item that changes twice at its origin', (
     const shownAgain = await accept(shown)
     expect(extractMainText(shownAgain)).toMatch(/was not replaced .*changed again/)
     expect(extractMainText(await accept(shownAgain))).toMatch(/were replaced|Accepted the move/)
+    expect((await operator.open('audit?target=twice')).text).toMatch(/accepted .* from \w{40,} to \w{40,}/)
   })
 })
 

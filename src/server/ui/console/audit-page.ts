@@ -102,8 +102,10 @@ function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
   const effect = line.effect && (EFFECTS[line.effect] ?? line.effect)
   const signature = signer && html`<small>signed by ${signer}</small>`
   const checksum = sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`
+  const accepted = [line.options?.accepted ?? []].flat().map((change) => `accepted ${change}`)
+  const notes = [...(bans ?? []), ...accepted]
   return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signature} ${checksum}
-${bans?.map((ban) => html`<div><small>${ban}</small></div>`)}
+${notes.map((note) => html`<div><small>${note}</small></div>`)}
 ${versionCount && versionList(versionCount, effect, names)}
 ${kept && versionList(kept.length, EFFECTS.kept, kept.map(renderName))}
 <small>action ${action}, request <code>${requestId}</code></small>`
