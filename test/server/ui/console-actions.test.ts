@@ -211,11 +211,12 @@ describe('forms', () => {
     const q = `${WIDGET} 1.0.1`
     const [, form = ''] = /name="form" value="(\w+)"/.exec((await open(action, q)).html) ?? []
     const fields = { q, form, set: 'console' }
-    const { status, headers } = await operator.post(action, fields)
+    const { status, headers, text } = await operator.post(action, fields)
+    expect(status, extractMainText(text)).toBe(200)
     const cookie = `${operator.cookie}; ${headers['set-cookie']?.[0]?.split(';')[0]}`
     const before = await readAudit()
     expect((await operator.post(action, fields, { cookie })).text).toContain('Nothing was done again')
-    expect([status, await readAudit()]).toEqual([200, before])
+    expect(await readAudit()).toEqual(before)
   })
 
   test('a form that starts a job counts as sent, but one that failed does not', async () => {

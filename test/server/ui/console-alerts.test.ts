@@ -48,7 +48,8 @@ describe.runIf(findGitHttpBackend()).each(['one mirror', 'two replicas'])('alert
   /** Overview, the item's page and `explain` agree. */
   async function expectChange(address: string, version: string, isChanged: boolean): Promise<void> {
     const name = `${address} ${version}`.trim()
-    await expectAlert(`${name.replace(/^.*acme/, 'acme')} was republished`, isChanged)
+    const change = version === '' ? 'has a moved release tag' : 'was republished'
+    await expectAlert(`${name.replace(/^.*acme/, 'acme')} ${change}`, isChanged)
     for (const mirror of mirrors) {
       const query = new URLSearchParams({ address, ...(version && { version }) })
       const explain = async () => (await requestAdmin(mirror, `/explain?${query}`)).text.includes('"changed"')
@@ -107,6 +108,9 @@ describe.runIf(findGitHttpBackend()).each(['one mirror', 'two replicas'])('alert
       await restart()
       for (const [address, version] of items) await expectChange(address, version, true)
     }
+    await runAdminCommand(first, 'refresh', PURGED, '1.0.0')
+    const { text } = await open(first, `item?q=${PURGED}+1.0.0`)
+    expect(text, "an operator's refresh is no rejected request").toMatch(/Rejected requests.* 1 time .*has changed/)
 
     undone.git('update-ref', 'refs/tags/v1.0.0', original)
     await run('refresh', 'acme/widget', '1.0.0', '--accept')

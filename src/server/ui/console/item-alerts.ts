@@ -1,4 +1,5 @@
 import { isMirrorError, VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
+import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import type { ActivityHistory, RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { formatAsSentence } from '../format.ts'
@@ -81,7 +82,8 @@ function toVerificationAlert(context: ConsolePageContext, failure: RejectedReque
     return { severity: 'bad', title: `${name} failed verification`, text, link }
   }
   const text = `Clients get only the first copy, as far as it is cached. ${findRemedy(context, failure)}`
-  return { severity: 'warn', title: `${name} was republished with different content`, text, link }
+  const change = hasGitSourcePrefix(item) ? 'has a moved release tag' : 'was republished with different content'
+  return { severity: 'warn', title: `${name} ${change}`, text, link }
 }
 
 function readItem(context: ConsolePageContext, { item }: RejectedRequestSummary): Promise<ConsoleItem> {

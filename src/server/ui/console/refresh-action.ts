@@ -5,6 +5,7 @@ import { renderActionResultPage, renderCheckbox } from './action.ts'
 import type { ConsoleItem } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import type { ItemAction } from './item-action.ts'
+import { renderLogMessageAsHtml } from './message.ts'
 import { describeAcceptConsequence, identifyOffer, listRefreshEffects } from './refresh-effects.ts'
 
 export const refreshItemAction: ItemAction = {
@@ -79,7 +80,9 @@ function explainFailure(
 ): { title: string; effects: HtmlContent[] } {
   if (hasErrorCode(error, 'ACCEPT_REQUIRED')) {
     const effects = listRefreshEffects(context, subject, toChangedRefreshResult(error))
-    return { title: 'was not replaced', effects }
+    // The checksums of a module are those of the mirror's own archive, which its publisher does not know.
+    const source = subject.kind === 'module' && renderLogMessageAsHtml(error.message)
+    return { title: 'was not replaced', effects: [source, ...effects] }
   }
   if (!hasErrorCode(error, 'ITEM_NOT_FOUND')) throw error
   return {

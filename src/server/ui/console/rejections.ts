@@ -1,5 +1,6 @@
 import { html } from 'hono/html'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
+import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
@@ -22,16 +23,8 @@ export function renderRejectedRequestsTable(
   const size = isDetailed ? DETAILED_ROWS : ROWS
   // Each rejected token has a cause of its own.
   const keyOf = ({ item, code, token = '' }: RejectedRequestSummary) => `${item} ${code} ${token}`
-  const rows = [
-    ...Map.groupBy(
-      rejections.toSorted((a, b) => b.lastAt - a.lastAt),
-      keyOf,
-    ).values(),
-  ].map((group) => ({
-    ...(group[0] as RejectedRequestSummary),
-    count: group.reduce((sum, { count }) => sum + count, 0),
-    callers: [...new Set(group.map(({ caller, project }) => project || caller))].filter(Boolean),
-  }))
+  const groups = Map.groupBy(sortActivityByLatestRequest(rejections), keyOf)
+  const rows = Array.from(groups.values(), summarizeGroup)
   const page = paginateRows(rows, context.url, keyOf, size)
   const list = renderHtmlTable('Rejected requests, the most recent first', page.rows, [
     {
@@ -44,7 +37,7 @@ export function renderRejectedRequestsTable(
       title: 'When',
       style: 'when',
       cell: ({ lastAt, count }) =>
-        html`${formatDayAndTime(lastAt, context.now)} <small>${formatCountWithNoun(count, 'time')}</small>`,
+        html`${formatDayAndTime(lastAt, context.now)} <small>${count === 0 ? 'noticed by the mirror' : formatCountWithNoun(count, 'time')}</small>`,
     },
     {
       title: 'Why',
@@ -54,6 +47,17 @@ export function renderRejectedRequestsTable(
     { title: 'What to do', style: 'what', cell: (rejection) => findRemedy(context, rejection) },
   ])
   return html`${list}${rows.length > size && renderPager(context.url, formatCountWithNoun(rows.length, 'cause'), page)}`
+}
+
+/** The mirror also records a change that it notices itself. That is no request, and has fewer details. */
+function summarizeGroup(group: readonly RejectedRequestSummary[]) {
+  const requests = group.filter(({ requestId }) => requestId !== '')
+  const entries = requests.length > 0 ? requests : group
+  return {
+    ...(entries[0] as RejectedRequestSummary),
+    count: requests.reduce((sum, { count }) => sum + count, 0),
+    callers: [...new Set(requests.map(({ caller, project }) => project || caller))].filter(Boolean),
+  }
 }
 
 /** What an operator can do at this mirror, which may be sealed or a sidecar. */
