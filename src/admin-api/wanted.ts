@@ -13,7 +13,7 @@ export const WantedItem = z.object({
 })
 export type WantedItem = z.infer<typeof WantedItem>
 
-/** An item whose version list callers requested, without fetching a version afterward. They may need another one. */
+/** An item whose version list callers requested, without fetching a version in that run. They may need another one. */
 export const UnfetchedItem = WantedItem.pick({ callers: true, lastRequestedAt: true }).extend({ address: z.string() })
 export type UnfetchedItem = z.infer<typeof UnfetchedItem>
 

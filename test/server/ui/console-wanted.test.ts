@@ -62,13 +62,16 @@ test('a caller whose version list led to no fetch is named until it fetches a ve
   await expect.poll(readList).toEqual({ items: [], listedWithoutFetch: [] })
 })
 
-test("neither an earlier fetch nor another caller's explains a recent version list", () => {
+test("only the same caller's fetch in the same run explains a recent version list", () => {
   const now = 1_000 * HOUR_MS
   const request = (item: string, caller: string, lastAt: number) => {
     return { item, caller, project: '', firstAt: 0, lastAt, count: 1 }
   }
   const lists = [request(WIDGET, 'raised', now), request(WIDGET, 'served', now), request(WIDGET, 'old', 0)]
-  const fetches = [request(`${WIDGET} 1.0.0`, 'raised', now - 1), request(`${WIDGET} 1.0.0`, 'served', now)]
+  const fetches = [
+    request(`${WIDGET} 1.0.0`, 'raised', now - HOUR_MS),
+    request(`${WIDGET} 1.0.0`, 'served', now - 60_000),
+  ]
   expect(findListedWithoutFetch({ lists, fetches }, now)).toMatchObject([{ address: WIDGET, callers: ['raised'] }])
 })
 

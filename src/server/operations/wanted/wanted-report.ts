@@ -1,12 +1,14 @@
 import type { UnfetchedItem, WantedList } from '../../../admin-api/wanted.ts'
 import { HOUR_MS } from '../../../base/time-units.ts'
-import type { ActivityHistory } from '../activity/activity-history.ts'
+import type { ActivityHistory, CallerItemUsageSummary } from '../activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../activity/activity-log.ts'
 import type { ActivityRecorder } from '../activity/activity-recorder.ts'
 import { toCallerAndItemKey } from '../activity/fetch-query.ts'
 import type { WantedListTracker } from './wanted.ts'
 
 const RECENT_MS = 7 * 24 * HOUR_MS
+/** `exec` fetches providers before the client lists their versions. */
+const SAME_RUN_MS = 10 * 60_000
 const MAX_ITEMS = 50
 const MAX_CALLERS = 50
 
@@ -31,15 +33,17 @@ export async function readWantedReport(
   return { items, listedWithoutFetch: findListedWithoutFetch(await activity.read(), now()) }
 }
 
-/** An earlier fetch does not count, because the caller may have raised its constraint since. */
+/** A fetch in an earlier run does not count, because the caller may have raised its constraint since. */
 export function findListedWithoutFetch(
   { lists, fetches }: Pick<ActivityHistory, 'lists' | 'fetches'>,
   now: number,
 ): UnfetchedItem[] {
   const fetchesByKey = Map.groupBy(fetches, toCallerAndItemKey)
-  const unfetched = sortActivityByLatestRequest(lists)
-    .filter(({ lastAt }) => now - lastAt < RECENT_MS)
-    .filter((list) => !fetchesByKey.get(toCallerAndItemKey(list))?.some(({ lastAt }) => lastAt >= list.lastAt))
+  const hasFetch = (list: CallerItemUsageSummary) =>
+    fetchesByKey.get(toCallerAndItemKey(list))?.some(({ lastAt }) => lastAt >= list.lastAt - SAME_RUN_MS)
+  const unfetched = sortActivityByLatestRequest(lists).filter(
+    (list) => now - list.lastAt < RECENT_MS && !hasFetch(list),
+  )
   const newest = [...Map.groupBy(unfetched, ({ item }) => item)].slice(0, MAX_ITEMS)
   return newest.map(([address, entries]) => ({
     address,
