@@ -91,6 +91,15 @@ describe('refreshing a version', () => {
     expect(await send('refresh', { q: `${REGISTRY_HOST}/acme/new/aws 1.0.0` })).toContain('when a client requests it')
   })
 
+  test('a change that only a refresh has found names its source, and counts as no rejected request', async () => {
+    const q = `${REGISTRY_HOST}/acme/source/aws 1.0.0`
+    publishModuleFiles(testbed.origin, 'acme/source/aws', '1.0.0', { 'main.tf': '# one' })
+    await fetchModuleFiles(mirror, 'acme/source/aws', '1.0.0')
+    publishModuleFiles(testbed.origin, 'acme/source/aws', '1.0.0', { 'main.tf': '# two' })
+    expect(await send('refresh', { q })).toMatch(/it came from \w{64} ?, and its origin now offers \w{64}/)
+    expect((await open('item', q)).text).toMatch(/Rejected requests.* noticed by the mirror /)
+  })
+
   test('names the parent, and not the publisher, for a replacement that the parent made', async () => {
     await using sidecar = await startSidecarOf(mirror, REGISTRY_HOST)
     const item = [`${REGISTRY_HOST}/acme/vpc/aws`, '1.0.0']
