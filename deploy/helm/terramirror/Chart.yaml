@@ -2,6 +2,6 @@ apiVersion: v2
 name: terramirror
 description: A caching pull-through mirror for Terraform and OpenTofu
 type: application
-version: 1.6.1
-appVersion: 1.6.1
+version: 2.0.0
+appVersion: 2.0.0
 keywords: [terraform, opentofu, mirror, cache]

@@ -17,4 +17,4 @@ configMapGenerator:
 images:
   - name: terramirror
     newName: registry.example/terramirror
-    newTag: 1.6.1
+    newTag: 2.0.0

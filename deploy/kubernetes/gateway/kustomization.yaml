@@ -8,4 +8,4 @@ resources:
 images:
   - name: terramirror
     newName: registry.example/terramirror
-    newTag: 1.6.1
+    newTag: 2.0.0
