@@ -1,7 +1,6 @@
 // These tests are not in test/docs, because that directory belongs to the slow tier.
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { formatPerformancePage, parsePerformancePage, replacePerformanceSummary } from './bench/report.ts'
 import { renderCommandsPage } from './docs/commands-page.ts'
 import { renderConfigurationPage } from './docs/configuration-page.ts'
 import { renderJsonSchemas } from './docs/json-schemas.ts'
@@ -24,10 +23,4 @@ test('docs/monitoring.md has the table of metrics that `npm run docs` writes', (
 test('the JSON Schemas in deploy/ are what `npm run docs` writes', () => {
   for (const { file, text } of renderJsonSchemas())
     expect(readFileSync(file, 'utf8') === text, file.pathname).toBe(true)
-})
-
-test('both performance pages match what the benchmark generates from the recorded figures', () => {
-  const sections = parsePerformancePage(read('internals/performance-figures.md'))
-  expect(formatPerformancePage(sections)).toBe(read('internals/performance-figures.md'))
-  expect(replacePerformanceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
 })

@@ -31,8 +31,6 @@ export interface BenchMirrorSettings {
   readonly cpu?: string
   /** An existing data directory. Default: a new one. */
   readonly dataDir?: string
-  /** Instead of the program that `npm start` starts. */
-  readonly main?: string
   /** More sections of the configuration. */
   readonly config?: Record<string, unknown>
   readonly env?: NodeJS.ProcessEnv
@@ -50,10 +48,10 @@ export interface BenchMirror extends AsyncDisposable {
   at(path: string): string
 }
 
-/** The command of `npm start`, or the same with another program. */
-function startCommand(main = 'dist/terramirror.js'): [string, ...string[]] {
+/** The command of `npm start`. */
+function startCommand(): [string, ...string[]] {
   const variables = Object.entries(SERVER_NODE_ENVIRONMENT).map((pair) => pair.join('='))
-  return ['env', ...variables, process.execPath, ...SERVER_NODE_FLAGS, main, 'serve']
+  return ['env', ...variables, process.execPath, ...SERVER_NODE_FLAGS, 'dist/terramirror.js', 'serve']
 }
 
 /**
@@ -84,7 +82,7 @@ export async function startBenchMirror(parts: {
   const logFile = join(directory, 'log')
   const startedAt = performance.now()
   const service = new MonitoredProcess({
-    command: [...startCommand(settings.main), '--config', configFile],
+    command: [...startCommand(), '--config', configFile],
     logFile,
     cwd: ROOT,
     env: { PATH: process.env.PATH, ...settings.env },

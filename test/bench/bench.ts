@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
@@ -20,14 +20,7 @@ import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-
 import { measureNewSidecar } from './new-sidecar.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
 import { measureRegistryRoutes } from './registry-routes.ts'
-import {
-  describeRun,
-  formatPerformancePage,
-  formatSectionForTerminal,
-  mergeReportSections,
-  parsePerformancePage,
-  replacePerformanceSummary,
-} from './report.ts'
+import { describeRun, formatPerformancePage, PAGE_SECTIONS } from './performance-page.ts'
 import type { BenchReportSection } from './row.ts'
 import { measureSeedImport } from './seed.ts'
 import { measureSeedChain } from './seed-chain.ts'
@@ -35,16 +28,16 @@ import { measureStartupTime } from './startup.ts'
 import { assertToolsInstalled, type BenchToolName } from './tools.ts'
 import { measureUncachedDownloads } from './uncached-archives.ts'
 
-const USAGE = `npm run bench -- [--only NAME,NAME] [--rounds N] [--write]
+const USAGE = `npm run bench -- [--only NAME,NAME | --write] [--rounds N]
 
 Measures terraform init and the server against their peers on this machine, and prints each figure with its target.
 
   --only     some of: SECTIONS
   --rounds   how often each comparison runs; default 5. One round of init or roots takes up to 2 minutes
-  --write    put the measured sections into docs/internals/performance-figures.md, and their summary into docs/comparison.md
+  --write    measure the sections of docs/performance.md, and write that page
   --help     this text
 `
-const DOCS = new URL('../../docs/', import.meta.url)
+const PAGE = new URL('../../docs/performance.md', import.meta.url)
 
 const SECTIONS: Readonly<
   Record<
@@ -93,10 +86,12 @@ async function main(): Promise<number> {
     },
   })
   const usage = USAGE.replace('SECTIONS', Object.keys(SECTIONS).join(', '))
-  const names = values.only?.split(',') ?? Object.keys(SECTIONS)
+  const names = values.only?.split(',') ?? Object.keys(values.write ? PAGE_SECTIONS : SECTIONS)
   const unknown = names.filter((name) => SECTIONS[name] === undefined)
   const rounds = Number(values.rounds)
-  const wrong = unknown.length > 0 || !(Number.isInteger(rounds) && rounds > 0)
+  const hasValidRounds = Number.isInteger(rounds) && rounds > 0
+  const wouldWritePartOfPage = values.write && values.only !== undefined
+  const wrong = unknown.length > 0 || !hasValidRounds || wouldWritePartOfPage
   if (values.help || wrong) {
     console.log(usage)
     return values.help ? 0 : 2
@@ -104,36 +99,33 @@ async function main(): Promise<number> {
   assertMachine(names)
   build()
   const startedAt = performance.now()
-  const sections = await measureAll(names, { rounds, write: values.write })
+  const sections = await measureAll(names, rounds)
+  if (values.write) writeFileSync(PAGE, formatPerformancePage(describeRun(rounds), sections))
   const minutes = (performance.now() - startedAt) / 60_000
-  const failed = sections.flatMap(({ rows }) => rows).filter(({ met }) => met === false)
+  const failed = [...sections.values()].flatMap(({ rows }) => rows).filter(({ met }) => met === false)
   console.log(`${failed.length} targets not met, ${minutes.toFixed(1)} minutes`)
   return 0
 }
 
-async function measureAll(
-  names: readonly string[],
-  { rounds, write }: { rounds: number; write: boolean },
-): Promise<BenchReportSection[]> {
+async function measureAll(names: readonly string[], rounds: number): Promise<Map<string, BenchReportSection>> {
   await using testbed = await openBenchEnvironment(rounds)
-  const sections: BenchReportSection[] = []
+  const sections = new Map<string, BenchReportSection>()
   for (const name of names) {
     console.error(`Measuring ${name}…`)
     const section = await SECTIONS[name]?.measure(testbed)
     if (section === undefined) continue
-    sections.push(section)
-    console.log(`${formatSectionForTerminal(section)}\n`)
-    if (write) writePages({ ...section, method: `${section.method}\n\n${describeRun(rounds)}` })
+    sections.set(name, section)
+    console.log(`${formatForTerminal(section)}\n`)
   }
   return sections
 }
 
-function writePages(section: BenchReportSection): void {
-  const figures = new URL('internals/performance-figures.md', DOCS)
-  const sections = mergeReportSections(parsePerformancePage(readFileSync(figures, 'utf8')), [section])
-  writeFileSync(figures, formatPerformancePage(sections))
-  const summary = new URL('comparison.md', DOCS)
-  writeFileSync(summary, replacePerformanceSummary(readFileSync(summary, 'utf8'), sections))
+function formatForTerminal({ title, method, rows }: BenchReportSection): string {
+  const lines = rows.map(({ what, measured, target, met }) => {
+    const result = target === undefined ? '' : `  (target ${target}: ${met ? 'met' : 'NOT MET'})`
+    return `  ${what}: ${measured}${result}`
+  })
+  return [title, method, ...lines].join('\n').replaceAll('`', '')
 }
 
 /** @throws Error that says what is missing */

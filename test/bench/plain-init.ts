@@ -9,7 +9,7 @@ import { pollUntil, waitForH1Hash } from './bench-mirror.ts'
 import { PROVIDER_BINARY_BLOCK_BYTES, publishBigProvider, SMALL_PROVIDER } from './big-provider.ts'
 import { METADATA_BENCH_PLATFORMS } from './metadata-throughput.ts'
 import { endedChildrenCpuSeconds } from './monitored-process.ts'
-import { readToolVersion } from './report.ts'
+import { readToolVersion } from './tools.ts'
 import { BenchmarkRounds } from './rounds.ts'
 import {
   type BenchReportRow,

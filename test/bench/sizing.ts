@@ -12,10 +12,14 @@ const MEMORY_STEP_MIB = 64
 const SIDECAR_MILLICORES = 100
 
 /**
- * Which machine serves how many runners, in Markdown.
- * @throws Error if the morning of CI lacks a figure
+ * Which machine serves how many runners, and what a runner's sidecar needs, in Markdown.
+ * @throws Error if a section lacks a figure
  */
-export function formatSizingGuide(morning: BenchReportSection): string {
+export function formatSizing(morning: BenchReportSection, sidecar: BenchReportSection): string {
+  return ['## Sizing\n', formatMirrorSizing(morning), formatSidecarSizing(sidecar)].join('\n')
+}
+
+function formatMirrorSizing(morning: BenchReportSection): string {
   const figure = (row: string): number => Number.parseFloat(getRowMeasurement(morning, row))
   const initMB = figure('archives of one')
   const gitModules = figure('git modules of one')
@@ -33,10 +37,8 @@ export function formatSizingGuide(morning: BenchReportSection): string {
     return `| ${inits * MINUTES_PER_JOB} runners | ${inits} | ${gbit} Gbit/s | ${cores.join(' | ')} |`
   })
   const runnersPerCore = (cpuMs: number) => roundToTwoDigits(countInitsPerCore(cpuMs) * MINUTES_PER_JOB)
-  return `### Sizing
-
-One core serves about ${runnersPerCore(providersMs)} runners that install only providers, or ${runnersPerCore(withGitMs)} that also clone ${gitModules} git modules. That is calculated from
-[a morning of CI](internals/performance-figures.md#a-morning-of-ci), with the network and the cores ${LOAD * 100}% busy. Each runner downloads ${initMB} MB of zipped providers
+  return `One core serves about ${runnersPerCore(providersMs)} runners that install only providers, or ${runnersPerCore(withGitMs)} that also clone ${gitModules} git modules. That is calculated from
+[a morning of CI](#a-morning-of-ci), with the network and the cores ${LOAD * 100}% busy. Each runner downloads ${initMB} MB of zipped providers
 every ${MINUTES_PER_JOB} minutes. Twice that download halves the number of runners.
 
 | load | \`init\`s per minute | network | cores, only providers | cores, with git modules | the same for nginx with \`git http-backend\` |
@@ -53,16 +55,10 @@ page cache. To handle large repositories and peaks of admin requests too, [allow
 `
 }
 
-/**
- * What one runner's sidecar needs, in Markdown.
- * @throws Error if the section lacks a figure
- */
-export function formatSidecarSizing(sidecar: BenchReportSection): string {
-  const figure = (row: string): number => Number.parseFloat(getRowMeasurement(sidecar, row))
-  const cpuSeconds = figure('whole job, CPU time')
-  return `**A sidecar** in a new pod has an empty cache. It needs about ${cpuSeconds} s of CPU time and ${figure('peak memory')} MB to start and serve [one job](internals/performance-figures.md#a-new-sidecar)
-with ${getRowMeasurement(sidecar, 'downloads of one job')}. The manifests request ${SIDECAR_MILLICORES}m and 256 MiB, which is enough if the node has idle CPU.
-Limited to ${SIDECAR_MILLICORES}m, that work would take ${roundToTwoDigits((1_000 * cpuSeconds) / SIDECAR_MILLICORES)} s, so set no CPU limit, and request more on busy nodes.
+function formatSidecarSizing(sidecar: BenchReportSection): string {
+  const cpuSeconds = Number.parseFloat(getRowMeasurement(sidecar, 'whole job, CPU time'))
+  return `**A sidecar** in a new pod has an empty cache. The manifests request ${SIDECAR_MILLICORES}m and 256 MiB, which is enough if the node has idle CPU. Limited to ${SIDECAR_MILLICORES}m,
+[a job](#a-new-sidecar) with ${getRowMeasurement(sidecar, 'downloads of one job')} would take ${roundToTwoDigits((1_000 * cpuSeconds) / SIDECAR_MILLICORES)} s, so set no CPU limit, and request more on busy nodes.
 The memory limit is 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](cache.md#disk).
 `
 }

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { accessSync, constants } from 'node:fs'
 import { delimiter, join } from 'node:path'
 
@@ -35,6 +36,13 @@ export function resolveToolPath(tool: BenchToolName): string {
 export function assertToolsInstalled(tools: Iterable<BenchToolName>): void {
   const absent = [...new Set(tools)].filter((tool) => find(tool) === undefined)
   if (absent.length > 0) throw missing(absent)
+}
+
+/** The first line of a tool's version output. Some tools print it to stderr. */
+export function readToolVersion(tool: BenchToolName, args: string[]): string {
+  const { stdout, stderr } = spawnSync(resolveToolPath(tool), args, { encoding: 'utf8' })
+  const line = `${stdout}${stderr}`.split('\n', 1)[0] ?? ''
+  return line.replace(/^nginx version: /, '').split(' (')[0] ?? ''
 }
 
 function find(tool: BenchToolName): string | undefined {
