@@ -11,7 +11,7 @@ const strict = z.enum(['true', 'false']).prefault('true').describe('With `false`
 export const ACCEPT_PARTIAL_TRANSFER = 'To accept a partial result, pass --no-strict (in the API, strict=false)'
 
 export const CHANGED_RELEASE_REMEDIES = [
-  'For a mirror that keeps its data, purge the changed items there with --forget, and import exports without --after. The steps are in docs/internals/transfers.md#accept-a-changed-release.',
+  'For a mirror that keeps its data, purge the changed items there with --forget, and import exports without --after. The steps are in docs/air-gapped.md#accept-a-changed-release.',
   'For a seed, start a new chain: export without --after, and let that file replace all files of the seed. No new sidecar starts with both copies.',
 ].join(' ')
 

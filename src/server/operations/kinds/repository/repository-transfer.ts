@@ -17,7 +17,7 @@ import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
 const GO_BACK =
-  '. No action is needed, unless you want to go back to that export. In that case, purge the repository and import it again, as in docs/internals/transfers.md#accept-a-changed-release'
+  '. No action is needed, unless you want to go back to that export. In that case, purge the repository and import it again, as in docs/air-gapped.md#accept-a-changed-release'
 
 /** A repository to export. */
 export interface RepositoryToExport extends NamedRepositoryCopy {
@@ -135,7 +135,7 @@ export async function importRepository(
   const more = others.length === 0 ? '' : ` (and ${others.length} more)`
   const message =
     `the release tag ${tag} was first seen at ${cached}, but this export has it at ${offered}${more}. ` +
-    'Its branches and other tags were imported. To accept the change, purge the repository with --forget and import it again, as in docs/internals/transfers.md#accept-a-changed-release'
+    'Its branches and other tags were imported. To accept the change, purge the repository with --forget and import it again, as in docs/air-gapped.md#accept-a-changed-release'
   const fields = { address: formatRepositoryAddress(address), version: tag, filename: tag, held: cached, offered }
   throw new MirrorError('RELEASE_CHANGED', message, fields)
 }
