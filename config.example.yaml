@@ -103,7 +103,7 @@ hosts:
 # Git hosts whose repositories are served below /git/HOST/, read-only. Their credentials go in "hosts".
 git:
   #git.acme.example:
-    #include: ["platform/**"] # the repositories that are served; anyone who reaches the mirror can read them
+    #include: ["platform/**"] # the repositories that are served, to every client whose policy allows them
     #url: ssh://git@git.acme.example:2222/srv/git/ # where the mirror fetches them; default https://HOST/
     #aliases: [{ prefix: "ssh://git@git.acme.example:7999/", path: scm/ }] # other URLs of this host in module sources
     #caseSensitive: true # acme/Net and acme/net are different repositories; default false

@@ -101,8 +101,7 @@ function operatorsSchema() {
   const operator = z.strictObject({
     sha256: tokenDigestSchema().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
     role: enumSettingSchema(OPERATOR_ROLES).meta({
-      description:
-        '`metrics` can only scrape `/metrics`; `read` can read and export; `write` can do everything; `publish` can only [publish](in-house.md#publish-from-ci) its `addresses`; `warm` can only [warm and pin](access.md#let-teams-warm-their-own-code) its `pins`.',
+      description: 'The [role](access.md#operators-and-roles) that limits what the token can do.',
       example: 'read',
     }),
     addresses: z

@@ -55,7 +55,7 @@ export function gitHostSchema() {
       .describe('At this host, `acme/Net` and `acme/net` are different repositories.'),
     commitsById: enumSettingSchema(['any', 'pullRequests']).exactOptional().meta({
       description:
-        'Applies to commits that are not on a branch or tag. `any` lets clients fetch any such commit by ID. `pullRequests` allows only the heads of pull requests. Default: `any`, except on github.com. There the default is `pullRequests`, because GitHub also serves commits from forks.',
+        'Which commits outside branches and tags clients can fetch by ID. `pullRequests` allows only the heads of pull requests. Default: `any`, but `pullRequests` on github.com, which also serves commits from forks.',
       example: 'any',
     }),
     address: hostAndPortSchema().exactOptional().meta({

@@ -79,14 +79,14 @@ export function sharedBucketSectionSchema(path: FilePathSchema) {
     }),
     maxSize: sizeSettingSchema(1).exactOptional().meta({
       description:
-        'The maximum total size of the archives in the bucket. The least recently used archives are evicted, unless they are pinned or known to be gone from their origins.',
+        'The maximum total size of the archives in the bucket. The least recently used are [evicted](high-availability.md#limit-the-size-of-the-bucket).',
       example: '500GB',
     }),
     maxAge: durationSettingSchema(1, 3_650 * 24 * HOUR_MS)
       .exactOptional()
       .meta({
         description:
-          'Items that no replica has served or warmed for this long are evicted from the bucket, unless they are pinned or known to be gone from their origins.',
+          'Items that no replica has served or warmed for this long are evicted from the bucket, except pinned items and only copies.',
         example: '180d',
       }),
     syncEvery: durationSettingSchema(1, HOUR_MS)

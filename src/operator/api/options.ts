@@ -28,8 +28,7 @@ export interface AdminCommandOptions extends ConfigCliOptions, AdminTokenOptions
 
 const COMMON_HELP = `
 Finding the mirror:
-  Without --server, --config or --local, ${ADMIN_URL_VARIABLE} gives the address of the admin API. If this directory
-  has a mirror's state too, the command stops and asks for one of these options.
+  Without --server, --config or --local, ${ADMIN_URL_VARIABLE} gives the address of the admin API.
   Otherwise the configuration gives the address, by default https://localhost:8444/.
   The first token found is used: --token, --token-file, ${ADMIN_TOKEN_VARIABLE}, and for a mirror on this machine,
   admin.token or the file admin-token in stateDir. Without a token, "terramirror login" or a CI job's OIDC token is

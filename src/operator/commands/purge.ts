@@ -31,7 +31,7 @@ const NOTES = `
 Pinned items are kept. Without --unpinned, the command then exits with 1.
 With --unpinned, the item is optional and can be a name prefix. If nothing is pinned, it needs an item or --unused-for.
 A purge keeps the cached version list. To fetch a new list, use terramirror refresh.
-The mirror cannot see installs from a runner's plugin cache, so those providers look unused. Keep them with warm --pin.`
+Providers in a runner's plugin cache look unused. Keep them with warm --pin.`
 
 const EXAMPLES = [
   'terramirror purge hashicorp/aws 5.99.0',
