@@ -147,6 +147,29 @@ describe('the documented backup', () => {
     expect(await backUpAndRestore(host, { TAR_OPTIONS, LC_ALL: 'C' })).toContain('File removed before we read it')
   })
 
+  test.for([
+    ['gets a commit', 'git -C work commit --allow-empty -m second && git -C "$COPY" fetch ../../../../work main:main'],
+    ['is repacked', 'git -C "$COPY" repack -a -d'],
+  ])('has a whole repository that %s while it is copied', async ([, change]) => {
+    const identity = '[user]\nname = A\nemail = a@example.test\n'
+    const host = await createHost({
+      ...SMALL_MIRROR,
+      '.gitconfig': identity,
+      'work/main.tf': '',
+      'change.sh': `[ -e changed ] || { touch changed && ${change}; }`,
+      // The checkpoint comes during this file, after tar has listed the objects and before it reads them or the refs.
+      'padding': 'a'.repeat(400_000),
+    })
+    const variables = { HOME: host, COPY: 'data/git/example.test/b.git' }
+    const create = `git init -b main work && git -C work add . && git -C work commit -m first &&
+      git clone --bare work "$COPY" && mv padding "$COPY/objects/0"`
+    expect(await run(create, host, variables)).toMatchObject({ succeeded: true })
+    const TAR_OPTIONS = "--sort=name --checkpoint=20 --checkpoint-action='exec=sh change.sh'"
+    await backUpAndRestore(host, { ...variables, TAR_OPTIONS })
+    await stat(join(host, 'changed'))
+    expect(await run('git -C restored/git/example.test/b.git fsck', host)).toMatchObject({ succeeded: true })
+  })
+
   test.for(['data', ...Object.keys(SMALL_MIRROR), 'data/state', 'data/state/records/pins', 'data/git', 'data/blobs'])(
     'fails and keeps the previous backup if %s is unreadable',
     async (path) => {
