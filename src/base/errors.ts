@@ -45,6 +45,8 @@ export interface ErrorFieldsByCode {
   /** A signed link that was altered, or made for something else. */
   LINK_INVALID: Record<string, never>
   LINK_EXPIRED: Record<string, never>
+  /** A reverse proxy opens a mirror with private items to other machines, and the configuration has no `auth`. */
+  AUTH_NOT_CONFIGURED: Record<string, never>
 
   /** The origin responded with a true 404, or the item is not in its fresh list. */
   PROVIDER_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
@@ -359,4 +361,5 @@ export const AUTHENTICATION_ERROR_CODES = [
   'ISSUER_UNAVAILABLE',
   'LINK_INVALID',
   'LINK_EXPIRED',
+  'AUTH_NOT_CONFIGURED',
 ] as const satisfies readonly ErrorCode[]

@@ -11,10 +11,8 @@ import type { ReportConfigProblem } from './schema-path.ts'
  * The Helm chart repeats this rule, so that it can fail before it replaces a pod.
  */
 export function validateOpenAccess(config: Config, report: ReportConfigProblem): void {
-  const requiresClientCertificate = Object(config.listen.tls).clientCaFile !== undefined
-  if (config.auth !== undefined || config.isAuthOff || requiresClientCertificate) return
   const setting = findReachableSetting(config)
-  const sources = listPrivateSources(config)
+  const sources = listUnprotectedSources(config)
   if (setting === undefined || sources.length === 0) return
   const risk = `other machines can reach this mirror (${setting}), and could download private items of ${listFirst(sources, 3)} without credentials`
   const remedy = config.transparent
@@ -32,7 +30,10 @@ function findReachableSetting({ listen, transparent, publicUrl }: Config): strin
   return Object.entries(hosts).find(([, host]) => host !== undefined && !isLocalhostName(host))?.[0]
 }
 
-function listPrivateSources(config: Config): string[] {
+/** The private origins and git hosts of a mirror whose operator has not said who may use it. */
+export function listUnprotectedSources(config: Config): string[] {
+  const requiresClientCertificate = Object(config.listen.tls).clientCaFile !== undefined
+  if (config.auth !== undefined || config.isAuthOff || requiresClientCertificate) return []
   const origins = Object.entries(config.origins).filter(([host, origin]) => isPrivateOrigin(host, origin, config))
   const gitHosts = Object.entries(config.git).filter(([host, settings]) => isPrivateGitHost(host, settings, config))
   return [...new Set([...origins, ...gitHosts].map(([host]) => host))]

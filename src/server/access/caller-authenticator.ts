@@ -62,6 +62,8 @@ export interface RequestCaller {
 export interface CallerAuthenticator {
   /** The caller for requests without credentials. Undefined if such requests are denied. */
   readonly anonymous: RequestCaller | undefined
+  /** The mirror has private items, and only listening on loopback protects them. */
+  readonly isLocalOnly?: boolean
   /**
    * Undefined without `auth`, where every caller is anonymous. Synchronous, except for a JWT that is seen for the first
    * time.

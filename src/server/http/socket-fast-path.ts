@@ -5,7 +5,7 @@ import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { CallerAuthenticator } from '../access/caller-authenticator.ts'
 import { requestTargetMayHaveCredentials } from './requests/credentials.ts'
 import { nextRequestId } from './requests/request-id.ts'
-import type { TrustedProxies } from './requests/trusted-proxies.ts'
+import { isForwardedFromAnotherMachine, type TrustedProxies } from './requests/trusted-proxies.ts'
 import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
 import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
 import { type EtagAndGzipHeaders, parseEtagAndGzipHeaders } from './responses/rendered-json-response.ts'
@@ -116,8 +116,10 @@ export class SocketFastPath {
       userAgentAcceptsOnlyH1Hashes(headers['user-agent'])
     )
       return
-    const view = this.#authenticator().anonymous?.view
+    const { anonymous, isLocalOnly } = this.#authenticator()
+    const view = anonymous?.view
     if (view === undefined || requestTargetMayHaveCredentials(incoming.url ?? '')) return
+    if (isLocalOnly && isForwardedFromAnotherMachine(headers)) return
     const known = {
       ...parseEtagAndGzipHeaders(incoming),
       key: getResponseCacheKey(view, incoming),

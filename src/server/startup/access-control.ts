@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import type { AuthConfig } from '../../config/auth-schema.ts'
+import { listUnprotectedSources } from '../../config/open-access.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
@@ -45,9 +46,10 @@ interface Callers {
 
 type CallersFactory = (getPolicyView: (name: string | undefined) => CallerAccessView) => Callers
 
-const createAnonymousCallers: CallersFactory = (getPolicyView) => ({
-  gate: { anonymous: { fields: {}, view: getPolicyView(undefined) } },
-})
+function admitAnonymousCallers(config: Config): CallersFactory {
+  const isLocalOnly = listUnprotectedSources(config).length > 0
+  return (getPolicyView) => ({ gate: { anonymous: { fields: {}, view: getPolicyView(undefined) }, isLocalOnly } })
+}
 
 interface AccessControlParts {
   readonly kinds: OperationsByItemKind
@@ -128,7 +130,7 @@ export class AccessControl {
    */
   async prepare(config: Config): Promise<() => void> {
     const { auth, policy, policies } = config
-    const createCallers = auth ? await this.#openAuth(auth, config) : createAnonymousCallers
+    const createCallers = auth ? await this.#openAuth(auth, config) : admitAnonymousCallers(config)
     const applyPolicies = (): void => {
       const views = this.#createViews(config)
       this.#views = views

@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { BlockList, isIP } from 'node:net'
 import { LRUCache } from 'lru-cache'
 import { maxEntries } from '../../../base/max-entries.ts'
+import { isLoopback } from '../../../base/net/loopback.ts'
 
 /** More hops than any real chain has. */
 const MAX_HOPS = 20
@@ -63,6 +64,12 @@ export function matchesForwardedHost(url: URL, headers: IncomingHttpHeaders): bo
 export function getForwardedHost({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
   const first = list?.toString().split(',', 1)[0] ?? (forwarded && /(?:^|;)\s*host="?([^";,]*)/i.exec(forwarded)?.[1])
   return first?.trim().toLowerCase() || undefined
+}
+
+/** Whether any proxy, trusted or not, reports a client or another proxy that is not on this machine. */
+export function isForwardedFromAnotherMachine(headers: IncomingHttpHeaders): boolean {
+  const hops = [...readHops(headers), headers['x-real-ip']?.toString() ?? '']
+  return hops.some((hop) => hop !== '' && !isLoopback(unmapIpv4(hop)))
 }
 
 /** `X-Forwarded-For` takes precedence, because most proxies write it but pass on a client's `Forwarded` unchanged. */

@@ -52,6 +52,8 @@ export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorEr
   ISSUER_UNAVAILABLE: 'Check the token’s issuer with “terramirror doctor”.',
   LINK_INVALID: `${TRY_AGAIN} Mirrors that share a host name need the same “auth.linkKey”.`,
   LINK_EXPIRED: TRY_AGAIN,
+  AUTH_NOT_CONFIGURED:
+    'Run “terramirror token”, and add the “auth” section that it prints. If everyone who can reach the reverse proxy may have your private items, set “auth: off” instead.',
 
   PROVIDER_NOT_FOUND: CHECK_ADDRESS,
   MODULE_NOT_FOUND: CHECK_ADDRESS,

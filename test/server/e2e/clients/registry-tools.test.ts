@@ -141,7 +141,7 @@ describe('links in responses', () => {
   }
 
   test("Terragrunt's provider cache gets absolute provider links at any name, if it connects directly", async () => {
-    await using plain = await startMirror({ origin })
+    await using plain = await startMirror({ origin, config: { auth: 'off' } })
     const headers = { ...GO, host: OTHER_NAME }
     for (const server of [plain, mirror]) {
       expect(await readBases(server, headers)).toEqual({ provider: [`https://${OTHER_NAME}`], module: undefined })
@@ -169,7 +169,7 @@ describe('links in responses', () => {
 
   test('a sidecar gives every client absolute links, but only at its own address', async () => {
     const port = await freePort()
-    const config = { listen: { port, tls: 'off' }, clientConfigDir: './client' }
+    const config = { listen: { port, tls: 'off' }, clientConfigDir: './client', auth: 'off' }
     await using sidecar = await startMirror({ origin, config })
     const host = `127.0.0.1:${port}`
     expect(await readBases(sidecar, { host })).toEqual({ provider: [`http://${host}`], module: `http://${host}` })
