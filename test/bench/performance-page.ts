@@ -22,20 +22,25 @@ on a CPU without SHA extensions. An empty runner has no cached providers, but it
   },
   roots: {
     rows: /^(?!speedup)/,
-    reading: "`exec` starts a Node.js process for each unit, so it can be slower than Terragrunt's cache with small providers.",
+    reading:
+      "`exec` starts a Node.js process for each unit, so it can be slower than Terragrunt's cache with small providers.",
   },
   documents: {
     rows: /^(?!.*CPU time)(?:`VERSION\.json`|registry)/,
-    reading: '`host` blocks, `exec` and sidecars use the registry protocol, where a client requests `download` once for each provider.',
+    reading:
+      'These ratios compare throughput. `host` blocks, `exec` and sidecars use the registry protocol, where a client requests `download` once for each provider.',
   },
   token: { rows: /./ },
-  archives: { rows: /compared with nginx|^8 clients/ },
-  cold: { rows: /compared with (?!1 client)|p99, fast origin/ },
+  archives: { rows: /compared with nginx|^8 clients/, reading: 'These ratios compare throughput, so more is better.' },
+  cold: {
+    rows: /compared with (?!1 client)|p99, fast origin/,
+    reading: 'These ratios compare times, so less is better.',
+  },
   requests: { rows: /./ },
   memory: { rows: /./ },
   clients: { rows: /./ },
   stock: { rows: /inventory|memory|page of 100|^a search$/ },
-  seed: { rows: /^5 GB.*: (?:time until ready|written|peak memory|restart)/ },
+  seed: { rows: /^5 GB.*: (?:time until ready|written|peak memory|restart|compared)/ },
   morning: { rows: /rate compared|CPU time|peak memory|^cached, `init`s/ },
   sidecar: { rows: /whole job|compared with nginx|peak memory/ },
 }

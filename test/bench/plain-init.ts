@@ -9,7 +9,6 @@ import { pollUntil, waitForH1Hash } from './bench-mirror.ts'
 import { PROVIDER_BINARY_BLOCK_BYTES, publishBigProvider, SMALL_PROVIDER } from './big-provider.ts'
 import { METADATA_BENCH_PLATFORMS } from './metadata-throughput.ts'
 import { endedChildrenCpuSeconds } from './monitored-process.ts'
-import { readToolVersion } from './tools.ts'
 import { BenchmarkRounds } from './rounds.ts'
 import {
   type BenchReportRow,
@@ -20,6 +19,7 @@ import {
   rowWithoutTarget,
 } from './row.ts'
 import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
+import { readToolVersion } from './tools.ts'
 
 const CLIENTS = Object.entries({ Terraform: 'terraform', OpenTofu: 'tofu' } as const)
 const TTL_MS = 15_000

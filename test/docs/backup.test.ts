@@ -158,7 +158,7 @@ describe('the documented backup', () => {
       'work/main.tf': '',
       'change.sh': `[ -e changed ] || { touch changed && ${change}; }`,
       // The checkpoint comes during this file, after tar has listed the objects and before it reads them or the refs.
-      'padding': 'a'.repeat(400_000),
+      padding: 'a'.repeat(400_000),
     })
     const variables = { HOME: host, COPY: 'data/git/example.test/b.git' }
     const create = `git init -b main work && git -C work add . && git -C work commit -m first &&
