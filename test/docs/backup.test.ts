@@ -167,7 +167,8 @@ describe('the documented backup', () => {
     const TAR_OPTIONS = "--sort=name --checkpoint=20 --checkpoint-action='exec=sh change.sh'"
     await backUpAndRestore(host, { ...variables, TAR_OPTIONS })
     await stat(join(host, 'changed'))
-    expect(await run('git -C restored/git/example.test/b.git fsck', host)).toMatchObject({ succeeded: true })
+    const check = await run('git --git-dir restored/git/example.test/b.git fsck', host)
+    expect(check.succeeded, check.stderr).toBe(true)
   })
 
   test.for(['data', ...Object.keys(SMALL_MIRROR), 'data/state', 'data/state/records/pins', 'data/git', 'data/blobs'])(
