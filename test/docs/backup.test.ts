@@ -149,7 +149,7 @@ describe('the documented backup', () => {
 
   test.for([
     ['gets a commit', 'git -C work commit --allow-empty -m second && git -C "$COPY" fetch ../../../../work main:main'],
-    ['is repacked', 'git -C "$COPY" repack -a -d'],
+    ['is repacked', 'git -C "$COPY" -c pack.compression=0 repack -a -d -F'],
   ])('has a whole repository that %s while it is copied', async ([, change]) => {
     const identity = '[user]\nname = A\nemail = a@example.test\n'
     const host = await createHost({
@@ -162,7 +162,7 @@ describe('the documented backup', () => {
     })
     const variables = { HOME: host, COPY: 'data/git/example.test/b.git' }
     const create = `git init -b main work && git -C work add . && git -C work commit -m first &&
-      git clone --bare work "$COPY" && mv padding "$COPY/objects/0"`
+      git clone --bare --no-local work "$COPY" && mv padding "$COPY/objects/pack/0"`
     expect(await run(create, host, variables)).toMatchObject({ succeeded: true })
     const TAR_OPTIONS = "--sort=name --checkpoint=20 --checkpoint-action='exec=sh change.sh'"
     await backUpAndRestore(host, { ...variables, TAR_OPTIONS })

@@ -4,7 +4,9 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { NO_UPSTREAM_ORIGIN } from '../in-house/in-house-fixture.ts'
 
 const PROVIDER = 'acme/widget'
-const REMOTE = { 'x-forwarded-for': '192.0.2.1' }
+/** The socket's fast path replays only requests that keep their connection. */
+const KEEP_ALIVE = { connection: 'keep-alive' }
+const REMOTE = { ...KEEP_ALIVE, 'x-forwarded-for': '192.0.2.1' }
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -20,7 +22,7 @@ afterAll(async () => {
 })
 
 test.for([
-  REMOTE,
+  { 'x-forwarded-for': '192.0.2.1' },
   { 'x-forwarded-for': '127.0.0.1, 192.0.2.1' },
   { 'x-forwarded-for': '192.0.2.1, 127.0.0.1' },
   { 'x-forwarded-for': '127.0.0.1', 'x-real-ip': '192.0.2.1' },
@@ -28,9 +30,8 @@ test.for([
   { forwarded: 'for=_hidden' },
 ])('a mirror on loopback without auth denies private items to a proxy that sends %o', async (headers) => {
   expect((await mirror.index(PROVIDER)).status).toBe(200)
-  // A repeated request would be served from the raw socket.
   for (const _ of ['first', 'repeated']) {
-    const response = await mirror.index(PROVIDER, { headers })
+    const response = await mirror.index(PROVIDER, { headers: { ...KEEP_ALIVE, ...headers } })
     expect([response.status, response.json().code]).toEqual([403, 'AUTH_NOT_CONFIGURED'])
   }
 })
