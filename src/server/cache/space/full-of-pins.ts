@@ -18,16 +18,17 @@ export interface FullOfPinsParts {
 
 /**
  * True if pinned items and only copies keep a trim from reaching its low water mark. The trim then evicts all other
- * items, so the cache is useless for them even while downloads still succeed. False if removing all pinned items and
- * only copies would not help, as on a disk that other programs have filled.
+ * items, so the cache is useless for them even while downloads still succeed. False if emptying the cache would
+ * not help, as on a disk that other programs have filled.
  */
 export async function isCacheFullOfPins(parts: FullOfPinsParts): Promise<boolean> {
   const { ledger, inventory, pins, derived, listRepositories } = parts
   let excess = ledger.storedBytesToTrim - derived.bytes
   if (!inventory.isComplete || ledger.used === undefined || excess <= 0) return false
-  let kept = 0
+  if (ledger.used < ledger.storedBytesToTrim) return false
+  let hasKept = false
   const count = (isKept: boolean, bytes: number): void => {
-    if (isKept) kept += bytes
+    if (isKept) hasKept = true
     else excess -= bytes
   }
   for (const { name, bytes } of await listRepositories()) count(pins.isPinned(name), bytes)
@@ -37,7 +38,7 @@ export async function isCacheFullOfPins(parts: FullOfPinsParts): Promise<boolean
     const isShared = owners.length > 0 && owners[0]?.name !== item.name
     if (!isShared) count(await isAnyKept(owners, parts), roundUpToDiskBlocks(item.size))
   }
-  return excess > 0 && kept >= excess
+  return hasKept && excess > 0
 }
 
 /** Every scrape calls this, so it reads an item's records only once. Eviction logs unreadable records. */

@@ -52,6 +52,7 @@ function isFull(cache: Cache, onlyCopies = ONLY_COPIES): Promise<boolean> {
 
 test.each<[string, Cache]>([
   ['pinned archives reach the limit', { archives: { pinned: 10 } }],
+  ['their checksums and signatures alone reach it', { archives: { pinned: 1 }, verificationFiles: 11 }],
   ['only copies reach the limit', { archives: { only: 10 } }],
   ['pinned archives and only copies reach it together', { archives: { pinned: 5, only: 5 } }],
   ['they stay below the limit, but make a trim evict everything else', { archives: { only: 9.25, other: 0.5 } }],
