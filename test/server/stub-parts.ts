@@ -53,6 +53,7 @@ export const STUB_PIN_SET_PARTS = {
   replica: undefined,
   repositories: undefined,
   seedArchives: undefined,
+  clientView: () => undefined,
 }
 
 export const STUB_WARMER_PARTS = {

@@ -135,3 +135,22 @@ test.runIf(findGitHttpBackend())('a branch that now needs a banned version is a 
   const stderr = expect.stringContaining(`needs ${ACME}/needed 1.1.0, which is banned`)
   expect(await exportTo('--pins=needing-*')).toMatchObject({ code: 0, stderr })
 })
+
+test.runIf(findGitHttpBackend())(
+  'a set that lacks only a banned item is never exported at an earlier commit',
+  async () => {
+    const repository = await airGap.testbed.publish('moving')
+    const source = `--module=${getGitItemName('moving')}?ref=main`
+    await airGap.pin('moving', source)
+    await repository.commit({ 'main.tf': '# two' })
+    const root = await writeLockedRoot('withdrawn')
+    const warm = () => runAdminCommand(airGap.online, 'warm', root, source, '--pin=moving')
+    await warm()
+    await ban('withdrawn')
+    const stderr = expect.stringContaining('warm again with --pin moving')
+    expect.soft(await exportTo('--pins=moving')).toMatchObject({ code: 1, stderr })
+    await warm()
+    await runAdminCommand(airGap.sealed, 'import', await airGap.export('--pins=moving'))
+    expect(await airGap.checkOut('moving', 'main')).toBe('# two')
+  },
+)
