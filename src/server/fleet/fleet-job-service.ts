@@ -120,13 +120,16 @@ export class FleetBackgroundJobService {
     yield* this.#reader.events(id, signal)
   }
 
-  /** If the owner does not react in time, the job is returned as it is. Its next owner cancels it. */
+  /**
+   * Even the owner records the request in the bucket first, because a job that has only stopped here is taken over. If
+   * the owner does not react in time, the job is returned as it is. Its next owner cancels it.
+   */
   async cancel(id: string): Promise<ReadonlyJob> {
-    if (this.#findOwn(id)) return await this.#local.cancel(id)
     let { job } = await this.#reader.get(id)
     await this.#store.records.update(['jobs', id], SharedJobRecord, (shared) =>
       shared === undefined || isFinalJobState(shared.job.state) ? undefined : { ...shared, isCancelled: true },
     )
+    if (this.#findOwn(id)) await this.#local.cancel(id)
     for await (const { event, data } of this.events(id, AbortSignal.timeout(CANCEL_MS))) if (event === 'job') job = data
     return job
   }

@@ -159,6 +159,17 @@ describe('jobs in a fleet', () => {
     expect((await requestAdmin(other, '/jobs/unknown')).status).toBe(404)
   })
 
+  test('canceling a job while the bucket fails is an error that leaves the job running', async () => {
+    await using fleet = await openFleet()
+    const owner = await fleet.start({ shared: { takeoverAfter: '1h' } })
+    const id = await startStalledWarmJob(fleet, owner)
+    owner.link.fault = () => 403
+    expect((await requestAdmin(owner, `/jobs/${id}`, { method: 'DELETE' })).json.code).toMatch(/^BUCKET_/)
+    owner.link.fault = undefined
+    expect(await expectAdminSuccess(owner, `GET /jobs/${id}`)).toMatchObject({ state: 'running' })
+    expect(await expectAdminSuccess(owner, `DELETE /jobs/${id}`)).toMatchObject({ state: 'cancelled' })
+  })
+
   test('a stopping replica hands over its jobs and leases immediately', async () => {
     await using fleet = await openFleet()
     const [owner, successor] = [await fleet.start(), await fleet.start({ shared: { takeoverAfter: '1h' } })]
