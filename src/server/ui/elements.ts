@@ -34,9 +34,14 @@ export function renderHtmlTable<Row>(
 
 /** A section with its heading on the left. Text in `aside` is shown as a key figure. */
 export function renderSection(title: string, aside: HtmlContent, content: HtmlContent): HtmlMarkup {
+  return renderSectionAround(title, aside, html`<div>${content}</div>`)
+}
+
+/** As `renderSection`, for content that is one element. */
+export function renderSectionAround(title: string, aside: HtmlContent, element: HtmlMarkup): HtmlMarkup {
   const id = title.toLowerCase().replaceAll(' ', '-')
   const key = typeof aside === 'string' && aside !== '' ? html`<p class="key">${aside}</p>` : aside
-  return html`<section aria-labelledby="${id}"><div><h2 id="${id}">${title}</h2>${key}</div><div>${content}</div></section>\n`
+  return html`<section aria-labelledby="${id}"><div><h2 id="${id}">${title}</h2>${key}</div>${element}</section>\n`
 }
 
 /** The title of a page, with a line below it, and something at its right. */

@@ -5,6 +5,11 @@ import type { Browser, BrowserContextOptions } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { type ShowcaseMirror, simulateIncidents, startShowcaseMirror } from '../../../demo/showcase.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { startMirror } from '../../fixtures/mirror-fixture.ts'
+import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModuleFiles } from '../../fixtures/module-client.ts'
+import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
 import { createWorkspace, networkMirrorConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { findChromium, launchBrowser, openBrowserPage } from './browser.ts'
@@ -56,6 +61,18 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     const { code, output } = await workspace.run(['init'])
     expect(code, output).toBe(0)
     expect([await workspace.installed(), problems]).toEqual([[expect.stringContaining('hashicorp/random/3.8.1/')], []])
+  })
+
+  test('invalid nesting cannot move the text of a README out of its container', async () => {
+    await using origin = await startOrigin()
+    await using mirror = await startMirror({ origin, config: { page: { catalog: 'all' } } })
+    const nestings = ['<li><div><li></li></div></li>', '<table><div><tr></tr></div></table>']
+    const readme = `${nestings.join('').repeat(5)}<p>Run this command</p>`
+    publishModuleFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '', 'README.md': readme })
+    await fetchModuleFiles(mirror, 'acme/net/aws', '1.0.0')
+    await using opened = await openBrowserPage(browser, `${mirror.url}browse/modules/${REGISTRY_HOST}/acme/net/aws`)
+    const text = await opened.page.locator('.prose').textContent()
+    expect(text?.trim()).toBe('Run this command')
   })
 
   test('a user on a phone finds a setting in the manual, and reads it without scrolling sideways', async () => {

@@ -13,6 +13,7 @@ import {
   renderErrorNotice,
   renderHtmlTable,
   renderSection,
+  renderSectionAround,
   renderStatusBadge,
 } from '../elements.ts'
 import {
@@ -67,7 +68,7 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && prettyBytes(item.size) },
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${renderSection('README', `Version ${version}`, failure ?? renderReadme(docs?.readme))}
+${renderReadmeSection(version, failure ?? renderReadme(docs?.readme))}
 ${docs && documentation(docs, version)}
 ${dependencyList && renderSection('Dependencies', `Version ${version}`, dependencyList)}
 ${renderSection('Versions', '', html`${versionTable}${footer}`)}`
@@ -78,11 +79,19 @@ function toCallsResult({ calls, callsProblem }: CachedModule): ModuleCallsResult
   return calls === null && callsProblem === undefined ? undefined : { calls, problem: callsProblem }
 }
 
+/**
+ * Browsers repair invalid nesting, which leaves end tags over. These would close any element around the README that a
+ * README may contain too, so there must be no such element, not even a `div`.
+ */
+function renderReadmeSection(version: string, content: HtmlMarkup): HtmlMarkup {
+  return renderSectionAround('README', `Version ${version}`, html`<article class="prose">${content}</article>`)
+}
+
 function renderReadme(readme: ModuleReadme | undefined): HtmlMarkup {
   if (readme === undefined) return html`<p class="soft">This version has no README.</p>`
-  if ('html' in readme) return html`<div class="prose">${raw(readme.html)}</div>`
+  if ('html' in readme) return html`${raw(readme.html)}`
   if (readme.text === '') return html`<p class="note">The README cannot be shown: ${readme.problem}.</p>`
-  return html`<div class="prose"><p class="note">This README is shown as plain text, because ${readme.problem}.</p><pre class="plain">${escapeLongText(readme.text)}</pre></div>`
+  return html`<p class="note">This README is shown as plain text, because ${readme.problem}.</p><pre class="plain">${escapeLongText(readme.text)}</pre>`
 }
 
 /** As comments, so that the snippet stays valid. A name that is no identifier could add code to it. */
