@@ -134,7 +134,9 @@ export function planFleetReleaseAdoption(
   const replaces = overruled || findDigestConflictWithFleet(cached, shared) !== undefined
   if (replaces && !overruled && cached.frozen !== undefined) return undefined
   const content =
-    replaces || cached.release === undefined ? shared.release : mergeReleases(cached.release, shared.release)
+    replaces || cached.release === undefined
+      ? shared.release
+      : mergeReleases(cached.release, omitNewDerivedPlatforms(shared.release, shared.archives, cached.release))
   const generation = replaces
     ? getLatestReleaseRecordGeneration(cached) + 1
     : Math.max(1, getLatestReleaseRecordGeneration(cached))
@@ -144,6 +146,20 @@ export function planFleetReleaseAdoption(
     return text === undefined ? [] : [[digest, Buffer.from(text, 'base64')] as const]
   })
   return { release, verificationFiles: new Map(verificationFiles), replaces }
+}
+
+/**
+ * Only the first record of a release gets derived platforms. If `own` lacks one, the origin may have contradicted it,
+ * which the bucket's record never learns. A platform whose archive was fetched stays.
+ */
+function omitNewDerivedPlatforms(
+  release: ProviderReleaseRecord,
+  archives: SharedReleaseRecord['archives'],
+  own: ProviderReleaseRecord,
+): ProviderReleaseRecord {
+  const all = Object.entries(release.platforms)
+  const kept = all.filter(([name, { derived }]) => !derived || name in own.platforms || name in archives)
+  return kept.length === all.length ? release : { ...release, platforms: Object.fromEntries(kept), complete: false }
 }
 
 /**

@@ -191,3 +191,20 @@ test.each(['the download starts again', 'the S3 server rejects uploads in parts'
     expect(await downloadWidgetProvider(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
   },
 )
+
+test('the bucket does not bring back a derived platform that the origin lacks', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start()
+  const absent = 'darwin_arm64'
+  const others = ['darwin_amd64', 'linux_386', LINUX_PLATFORM, 'windows_amd64']
+  await cacheWidgetInBucket(fleet, replica, '1.0.0', { platforms: [absent, ...others] })
+  const listPlatforms = async () => Object.keys((await replica.version(WIDGET_PROVIDER, '1.0.0')).json().archives)
+  expect(await listPlatforms()).toContain(absent)
+  fleet.origin.fault({ kind: 'download', platform: absent }, { status: 404 })
+  // In a fleet, a refresh ends only after it has applied the bucket's record.
+  await expectAdminSuccess(replica, 'POST /refresh', {
+    address: `${REGISTRY_HOST}/${WIDGET_PROVIDER}`,
+    version: '1.0.0',
+  })
+  expect((await listPlatforms()).sort()).toEqual(others)
+})
