@@ -18,8 +18,8 @@ import type { CachedPlatforms } from './replaced-archives.ts'
 
 export interface RefreshOptions {
   readonly accept: boolean
-  /** With `accept`, gets what is cached right before the change. Pass that to `fetchReplacedArchives` afterward. */
-  readonly onAccepting?: (cached: CachedPlatforms) => void
+  /** With `accept`, gets what is cached right before the change. See `ReplacedArchiveFetcher`. */
+  readonly onAccepting?: (cached: CachedPlatforms) => Promise<void>
 }
 
 export interface CachedItemRefresherParts {
@@ -64,7 +64,7 @@ export class CachedItemRefresher {
     if (version !== undefined) {
       await fetchList()
       if (accept && operations.cachedPlatforms !== undefined)
-        onAccepting?.({ id: { ...item, version }, platforms: await operations.cachedPlatforms(version) })
+        await onAccepting?.({ id: { ...item, version }, platforms: await operations.cachedPlatforms(version) })
       const parent = sources.parentOf?.(item.address.hostname)?.host
       const refreshed = await operations.refresh(version, { accept }).catch((error: unknown) => {
         throw nameParent(error, parent)

@@ -1,6 +1,18 @@
+import { randomUUID } from 'node:crypto'
+import { z } from 'zod'
 import { hasErrorCode, isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { dispatchByItemKind, formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Log } from '../../../base/log.ts'
+import {
+  dispatchByItemKind,
+  formatItemAddress,
+  formatItemName,
+  type ItemVersion,
+  parseFullItemAddress,
+  parseItemVersionOrThrow,
+} from '../../../terraform/protocol/item-address.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
+import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
 
 /** A version, and the platforms that it had in the cache, as `OS_ARCH`. */
@@ -12,7 +24,65 @@ export interface CachedPlatforms {
 export interface ReplacedArchiveParts {
   readonly kinds: OperationsByItemKind
   readonly fleet: { publish(id: ItemVersion): Promise<void> } | undefined
+  readonly pins: Pick<PinSetStore, 'isPinned'>
+  /** The records of this instance's state. */
+  readonly records: RecordStore
   readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** Has a record for each version whose pinned archives an accepted change may have removed. */
+const UNFINISHED = 'accepted-changes'
+const UnfinishedChange = z.object({ address: z.string(), version: z.string(), platforms: z.array(z.string()) })
+
+/** Fetches the archives that `refresh --accept` replaces. For pinned ones, the next start finishes that if needed. */
+export class ReplacedArchiveFetcher {
+  readonly #parts: ReplacedArchiveParts
+
+  constructor(parts: ReplacedArchiveParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Call it before the change. Call the result afterward, which throws as `fetchReplacedArchives` does.
+   * @throws MirrorError `STORAGE_*`
+   */
+  async prepare(cached: CachedPlatforms): Promise<() => Promise<void>> {
+    const key = [UNFINISHED, randomUUID()]
+    const { id, platforms } = this.#onlyPinned(cached)
+    const change = { address: formatItemAddress(id), version: id.version, platforms }
+    if (platforms.length > 0) await this.#parts.records.put(key, change)
+    return () => this.#finish(key, cached)
+  }
+
+  /** Finishes the changes of earlier processes. The next start repeats those that fail. Never rejects. */
+  async resume(): Promise<void> {
+    const { records, shutdown, log } = this.#parts
+    const report = (err: unknown): [] => {
+      if (!shutdown.aborted) log.error({ err }, 'could not fetch the pinned archives of an accepted change')
+      return []
+    }
+    for (const name of await records.children([UNFINISHED]).catch(report))
+      if (!shutdown.aborted) await this.#resumeOne([UNFINISHED, name]).catch(report)
+  }
+
+  async #resumeOne(key: RecordKey): Promise<void> {
+    const record = await this.#parts.records.get(key, { keepsDamaged: true })
+    const { address, version, platforms } = UnfinishedChange.parse(record)
+    const item = parseFullItemAddress(address)
+    const id = { ...item, version: parseItemVersionOrThrow(item.kind, version) }
+    // What is no longer pinned may have been purged since.
+    await this.#finish(key, this.#onlyPinned({ id, platforms }))
+  }
+
+  async #finish(key: RecordKey, cached: CachedPlatforms): Promise<void> {
+    await fetchReplacedArchives(this.#parts, cached)
+    await this.#parts.records.delete(key)
+  }
+
+  #onlyPinned({ id, platforms }: CachedPlatforms): CachedPlatforms {
+    return { id, platforms: platforms.filter((name) => this.#parts.pins.isPinned(`${formatItemName(id)} ${name}`)) }
+  }
 }
 
 /**
@@ -20,7 +90,7 @@ export interface ReplacedArchiveParts {
  * install while the origin is down. In a fleet, call it only after the bucket has the new release.
  * @throws MirrorError with the code of the first failed download, after all have ended
  */
-export async function fetchReplacedArchives(
+async function fetchReplacedArchives(
   { kinds, fleet, shutdown }: ReplacedArchiveParts,
   { id, platforms }: CachedPlatforms,
 ): Promise<void> {

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from 'vitest'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
-import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { startSidecarOf } from '../../../fixtures/sidecar.ts'
@@ -66,4 +66,22 @@ test('if a new archive cannot be downloaded, the command fails and advises a war
   const [, advice = ''] = /"terramirror warm (.*?)"/.exec(stderr) ?? []
   expect(await runAdminCommand(mirror, 'warm', ...advice.split(' '))).toMatchObject({ code: 0 })
   expect(await listCached(provider)).toEqual([LINUX])
+})
+
+test('a pinned provider is cached again after a crash between an accepted change and its download', async () => {
+  const provider = 'acme/interrupted'
+  await publish(provider)
+  await using crashing = await spawnMirror({ origin })
+  await runAdminCommand(crashing, 'warm', `${REGISTRY_HOST}/${provider}`, `--platform=${LINUX}`, '--pin=prod')
+  const second = (await publish(provider)).package(LINUX)
+  using stuck = origin.fault({ kind: 'archive' }, { hang: true })
+  const accepting = accept(provider, crashing)
+  await expect.poll(() => stuck.hitCount).toBe(1)
+  await crashing.kill()
+  await accepting
+  stuck.clear()
+  await crashing.restart()
+  await expect.poll(() => listCached(provider, crashing)).toEqual([LINUX])
+  using _down = origin.fault({}, { status: 503 })
+  expect(sha256((await crashing.archive(provider, '1.0.0', LINUX)).body)).toBe(second.sha256)
 })
