@@ -68,8 +68,8 @@ export class GitObjectReader implements AsyncDisposable {
     return { entries, gitlinks }
   }
 
-  /** The last value of each setting in a commit's file in git's format. Empty if that file cannot be read. */
-  async readSettings(commit: string, path: string): Promise<Map<string, string>> {
+  /** The last value of each setting in a commit's file in git's format. Undefined if it is missing or invalid. */
+  async readSettings(commit: string, path: string): Promise<Map<string, string> | undefined> {
     const read = async (): Promise<Buffer> => {
       // `config --blob` rejects a byte order mark, which a checkout's file may have.
       const input = String(await runGit(['cat-file', 'blob', `${commit}:${path}`], this.#options))
@@ -77,9 +77,10 @@ export class GitObjectReader implements AsyncDisposable {
       return await runGit(['config', '--no-includes', '--file', '-', '-z', '--list'], { ...this.#options, input })
     }
     const output = await read().catch((error: unknown) => {
-      if (error instanceof GitFailed) return ''
+      if (error instanceof GitFailed) return undefined
       throw error
     })
+    if (output === undefined) return undefined
     const settings = new Map<string, string>()
     for (const line of output.toString('utf8').split('\0')) {
       const [, name, value = ''] = /^([^\n]+)\n(.*)$/s.exec(line) ?? []
@@ -91,7 +92,7 @@ export class GitObjectReader implements AsyncDisposable {
   /** The submodules by path, from the `.gitmodules` of a commit. Empty if that file cannot be read. */
   async submodules(commit: string): Promise<Map<string, DeclaredSubmodule>> {
     const settings = new Map<string, { path?: string; url?: string; update?: string }>()
-    for (const [setting, value] of await this.readSettings(commit, '.gitmodules')) {
+    for (const [setting, value] of (await this.readSettings(commit, '.gitmodules')) ?? []) {
       const [, name, key] = /^submodule\.(.*)\.(path|url|update)$/s.exec(setting) ?? []
       if (name !== undefined && key !== undefined) settings.set(name, { ...settings.get(name), [key]: value })
     }

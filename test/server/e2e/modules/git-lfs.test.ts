@@ -117,6 +117,13 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
     expect(await install('configured')).toMatchObject({ ...kept, 'in/deep/code.zip': CODE })
   })
 
+  test('installs despite an .lfsconfig that cannot be parsed, if that is a link or no object is needed', async () => {
+    await serve('unneeded', { ...RULE, 'diagram.png': LOST, '.lfsconfig': '[lfs' })
+    expect(await install('unneeded')).toMatchObject({ 'diagram.png': LOST })
+    await serve('linked', { ...RULE, 'code.zip': POINTER, 'etc/lfs': '', '.lfsconfig': { link: 'etc/lfs' } })
+    expect(await install('linked')).toMatchObject({ 'code.zip': CODE })
+  })
+
   test('cannot make the mirror read one of its own files through an include in .lfsconfig', async () => {
     const { path } = await serve('local', { settings: '[lfs]\nfetchexclude = *\n' })
     await serve('including', { ...RULE, 'code.zip': POINTER, '.lfsconfig': `[include]\npath = ${path}/settings\n` })
@@ -152,6 +159,7 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
   test.each([
     ['huge', () => ({ 'code.zip': POINTER.replace(/size \d+/, 'size 99000000000') }), 'archives.maxArchiveSize'],
     ['extended', () => ({ 'code.zip': POINTER.replace('oid', `ext-0-a sha256:${'a'.repeat(64)}\noid`) }), 'extension'],
+    ['misconfigured', () => ({ 'code.zip': POINTER, '.lfsconfig': '[lfs' }), 'cannot parse its .lfsconfig'],
     [
       'internal',
       () => ({ 'code.zip': POINTER, '.lfsconfig': `[lfs]\nurl = ${origin.url('cdn.example.test')}lfs\n` }),

@@ -13,8 +13,14 @@ export interface CheckoutPointer {
   /** In the module. */
   readonly path: string
   readonly object: NonNullable<ReturnType<typeof parseLfsObject>>
-  /** Its repository, and the URL in that repository's `.lfsconfig`. Pointers of one repository share this object. */
-  readonly server: { readonly source: GitModuleSource; readonly url: string | undefined }
+  /** Pointers of one repository share this object. */
+  readonly server: {
+    readonly source: GitModuleSource
+    /** From the repository's `.lfsconfig`. */
+    readonly url: string | undefined
+    /** True if that file cannot be parsed. Git LFS then downloads nothing. */
+    readonly hasInvalidSettings: boolean
+  }
 }
 
 interface CommittedFile {
@@ -62,9 +68,12 @@ async function findInRepository(
   if (filtered.length === 0) return []
 
   const settings = await objects.readSettings(commit, '.lfsconfig')
-  const server = { source, url: settings.get('lfs.url') || settings.get('remote.origin.lfsurl') || undefined }
+  const url = settings?.get('lfs.url') || settings?.get('remote.origin.lfsurl') || undefined
+  // A link does not count, because Git LFS ignores one whose target is not checked out yet.
+  const hasInvalidSettings = settings === undefined && files.some(({ content }) => content.path === '.lfsconfig')
+  const server = { source, url, hasInvalidSettings }
   const listMatches = async (setting: string): Promise<ReadonlySet<string> | undefined> => {
-    const patterns = parsePatterns(settings.get(setting))
+    const patterns = parsePatterns(settings?.get(setting))
     return patterns.length === 0 ? undefined : await workTree.listMatches(patterns)
   }
   const included = await listMatches('lfs.fetchinclude')

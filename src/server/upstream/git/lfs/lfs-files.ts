@@ -27,6 +27,9 @@ import type { CheckoutPointer } from './checkout-pointers.ts'
 import { LfsClient, type LfsClientParts, type LfsDownload } from './lfs-client.ts'
 import { findLfsEndpoint } from './lfs-endpoint.ts'
 
+const INVALID_SETTINGS =
+  "it needs files from Git LFS, but git cannot parse its .lfsconfig; ask the module's authors to fix that file"
+
 type ModuleFiles = ModuleFileTree['files']
 
 export interface LfsFilesParts extends LfsClientParts {
@@ -138,13 +141,14 @@ async function download(
   parts: LfsFilesParts,
 ): Promise<void> {
   const { workspace } = parts
-  for (const [{ source, url }, group] of Map.groupBy(pointers, ({ server }) => server)) {
+  for (const [{ source, url, hasInvalidSettings }, group] of Map.groupBy(pointers, ({ server }) => server)) {
     const downloads: LfsDownload[] = []
     for (const each of group.map((pointer) => toDownload(pointer, workspace))) {
       if (each.size > 0 && !downloaded.has(each.file)) downloads.push(each)
       downloaded.add(each.file)
     }
     if (downloads.length === 0) continue
+    if (hasInvalidSettings) throw invalidUpstreamResponseError(source.url, INVALID_SETTINGS)
     await workspace.run(() => new LfsClient(findLfsEndpoint(source, url), parts).download(downloads))
   }
 }
