@@ -32,7 +32,7 @@ const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
 
 /**
  * What one caller may use on a mirror. It names nothing that the caller's policy hides, except public registries with
- * `strictAccess`.
+ * `strictAccess`, and git patterns that only a ban for all callers hides.
  */
 export const CallerAccessProfile = z.object({
   /** The name of the caller's static token, or the person or project of its JWT. */

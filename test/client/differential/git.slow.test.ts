@@ -565,6 +565,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     })
   })
 
+  test('does not fetch from a host whose repositories are all banned', async () => {
+    await using mirror = await world.stage.start({ policy: { git: { exclude: [`${REGISTRY_HOST}/**`] } } })
+    await using user = await world.addUser(client)
+    await user.useMirror(mirror)
+    const run = await user.exec([name, 'get'], { cwd: await callModules('open') })
+    expect(run).toMatchObject({ code: 1, summary: expect.stringContaining('Rejected') })
+  })
+
   test('fetches and pulls a module with git -C on a runner that reaches only the mirror', async () => {
     const git = 'GIT_ALLOW_PROTOCOL=http:https git -c a.b=c -C .terraform/modules/open'
     const script = `${name} get; ${git} fetch origin '+refs/*:refs/all/*'; ${git} pull origin main`

@@ -27,7 +27,8 @@ test.each([
       mode: 'sealed',
       origins: { 'a.example': {} },
       git: { [host]: { include: [pattern], aliases } },
-      policy: { git },
+      policies: { own: { git } },
+      auth: { anonymous: 'own' },
     }
     await using mirror = await startMirror({ origin: NO_UPSTREAM_ORIGIN, config })
     expect((await mirror.request('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
@@ -56,16 +57,30 @@ test.each([
   ['acme/*', { git: { include: [`${HOST}/*/tf-*`, 'other.example/acme/*'] } }, ['acme/tf-*']],
   ['Acme/My%20Net*', { git: { include: ['*/acme/**', '*/acme/my net'] } }, ['Acme/My%20Net*']],
   ['acme/*', { git: { include: ['*/*/a%22%2541'] } }, ['acme/a%22%2541']],
-  ['**/a'.repeat(16), { git: { exclude: ['*/**'] } }, []],
   ['Acme/*', { git: { include: ['*/Acme/net'] } }, ['Acme/net']],
   ['**', { git: { include: [`${HOST}/Acme/*`] } }, ['acme/*', 'Acme/*']],
   ['acme/*', { git: { include: ['*/acme/My%20Net*'] } }, ['acme/my net*', 'acme/My%20Net*']],
   ['acme/**', { git: { include: ['*/acme/*'] } }, ['acme/**']],
-  ['acme/**', { git: { exclude: ['*/acme/*'] } }, ['acme/**']],
-  ['acme/**', { git: { exclude: ['*/acme/*', '*/acme/*/**'] } }, []],
   ['acme/*', { git: { include: ['*/acme/net'] }, enforce: false }, ['acme/*']],
 ])('for the repositories %s and the policy %j, the client profile has %j', async (pattern, policy, expected) => {
   expect((await fetchPatterns({ [HOST]: [pattern] }, policy))(HOST)).toEqual(expected)
+})
+
+test('a repository that is banned for all callers stays in the client profile, so that exec does not bypass the ban', async () => {
+  const hosts = { [HOST]: ['acme/*'], 'other.example': ['acme/net', 'acme/dns'] }
+  const patternsOf = await fetchPatterns(hosts, { git: { exclude: [`${HOST}/**`, '*/acme/net'] } })
+  expect(Object.keys(hosts).map(patternsOf)).toEqual(Object.values(hosts))
+})
+
+test.each([
+  ['acme/**', { exclude: ['*/acme/*'] }, ['acme/**']],
+  ['acme/**', { exclude: ['*/acme/*', '*/acme/*/**'] }, []],
+  ['**/a'.repeat(16), { exclude: ['*/**'] }, []],
+  ['*/net', { include: ['*/red/*'] }, ['red/net']],
+  ['blue/net', { include: ['*/red/*'] }, []],
+])('a ban reveals nothing of %s that the named policy %j hides', async (pattern, own, expected) => {
+  const patternsOf = await fetchPatterns({ [HOST]: [pattern] }, { git: { exclude: ['*/**'] } }, own)
+  expect(patternsOf(HOST)).toEqual(expected)
 })
 
 test('for any patterns, the client profile covers all that the caller may fetch, and nothing of another team', async () => {
