@@ -1,5 +1,5 @@
 import type { ConfinedLocalDirectory } from './local-directory.ts'
-import { isUntrustedCheckoutError, type LocalGitContext, runLocalGit, withUntrustedCheckout } from './local-git.ts'
+import { type LocalGitContext, readCheckout, runLocalGit } from './local-git.ts'
 
 const NOTHING_IGNORED_EXIT_CODE = 1
 
@@ -14,10 +14,7 @@ export async function selectGitIgnoredFiles(
   const { top: cwd, workTree } = local
   if (workTree === undefined) return []
   const paths = files.map((file) => toGitPath(local, file))
-  const ignored = await checkIgnore({ cwd }, paths).catch((error: Error) => {
-    if (!isUntrustedCheckoutError(error)) throw error
-    return withUntrustedCheckout(workTree, (env) => checkIgnore({ cwd, env }, paths))
-  })
+  const ignored = await readCheckout({ cwd, workTree }, (context) => checkIgnore(context, paths))
   return files.filter((_, index) => ignored.has(paths[index] ?? ''))
 }
 

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { type LocalGitContext, runLocalGit, withUntrustedCheckout } from '../../command-line/local-git.ts'
+import { type LocalCheckout, type LocalGitContext, readCheckout, runLocalGit } from '../../command-line/local-git.ts'
 
 /** What git knows about a directory, including its submodules. Paths are relative to that directory. */
 export interface GitCheckoutStatus {
@@ -26,22 +26,11 @@ export interface GitCheckoutStatus {
 export const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
-export function readGitCheckoutStatus(directory: string): Promise<GitCheckoutStatus> {
-  return readIndex({ cwd: directory }, readGitCheckoutStatus)
+export function readGitCheckoutStatus(checkout: LocalCheckout): Promise<GitCheckoutStatus> {
+  return readCheckout(checkout, readIndex)
 }
 
-/**
- * Reads only the index of another user's checkout, so `changed` and `converted` are empty.
- * @throws Error if git fails
- */
-export function readUntrustedCheckoutStatus(directory: string, workTree = directory): Promise<GitCheckoutStatus> {
-  return withUntrustedCheckout(workTree, (env) => readIndex({ cwd: directory, env }, readUntrustedCheckoutStatus))
-}
-
-async function readIndex(
-  context: LocalGitContext,
-  readSubmodule: (directory: string) => Promise<GitCheckoutStatus>,
-): Promise<GitCheckoutStatus> {
+async function readIndex(context: LocalGitContext): Promise<GitCheckoutStatus> {
   const index = await listGitRecords(context, ['ls-files', '--stage', '-v'])
   const parsePath = (line: string): string => line.slice(line.indexOf('\t') + 1)
   // A line is `STATUS MODE OBJECT STAGE\tPATH`.
@@ -74,7 +63,8 @@ async function readIndex(
     if (!line.startsWith(SUBMODULE_MODE, 2)) checkout.tracked.push(path)
     else if (!existsSync(join(context.cwd, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
-      const inner = await readSubmodule(join(context.cwd, path))
+      const cwd = join(context.cwd, path)
+      const inner = await readGitCheckoutStatus({ cwd, workTree: cwd })
       for (const key of Object.keys(inner) as (keyof GitCheckoutStatus)[]) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }

@@ -4,10 +4,10 @@ import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
 import { readTextFile } from '../../base/files/text-file.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
-import { isUntrustedCheckoutError } from '../../command-line/local-git.ts'
+import { hasGitAndRepository, type LocalCheckout } from '../../command-line/local-git.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
-import { type GitCheckoutStatus, readGitCheckoutStatus, readUntrustedCheckoutStatus } from './git-checkout.ts'
+import { type GitCheckoutStatus, readGitCheckoutStatus } from './git-checkout.ts'
 import { createGitignoreMatcher, createTerraformignoreMatcher, type FilePathMatcher } from './ignore-rules.ts'
 import type { LocalModuleFileEntry, ModuleDirectoryOrArchive } from './module-source.ts'
 import type { ModuleVersionToPublish } from './module-tags.ts'
@@ -48,7 +48,7 @@ export interface ModuleFileSelection {
   /** True if a path is left out whatever git knows about it. */
   isLeftOutOnPurpose(path: string): boolean
   /** The source's directory, if git tracks files in it. */
-  readonly checkoutDirectory: string | undefined
+  readonly checkout: LocalCheckout | undefined
   /** The entries of the source, with the links, executable files and line endings that git has. */
   readonly entries: readonly LocalModuleFileEntry[]
   /** The tracked paths that are not checked out. */
@@ -65,7 +65,9 @@ interface GitView {
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
   readonly checkout?: GitCheckoutStatus
+  readonly location?: LocalCheckout
   /** Messages about checks that git could not perform. */
+  readonly errors?: readonly string[]
   readonly strictErrors?: readonly string[]
   readonly reasonToLeaveOut: ModuleFileSelection['reasonToLeaveOut']
   readonly warnings: readonly string[]
@@ -120,10 +122,11 @@ export async function selectFilesToPublish(
     reasonToLeaveOut,
     gitReasonToLeaveOut: git.reasonToLeaveOut,
     isLeftOutOnPurpose: (path) => DELIBERATE_REASONS.has(reasonToLeaveOut(path)),
-    checkoutDirectory: git.checkout && source.directory,
+    checkout: git.location,
     entries: git.checkout ? await restoreGitAttributes(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
+      ...(git.errors ?? []),
       ...formatPathListMessage(
         'Git stores these files through a filter such as git-crypt, so they may be decrypted secrets (--exclude them, or --include them by name)',
         unnamed(git.checkout?.filtered),
@@ -194,22 +197,16 @@ async function queryGit(source: ModuleDirectoryOrArchive): Promise<GitView> {
   }
   if (local.workTree === undefined) return await byIgnoreFiles()
   const consequence = 'so only .gitignore decides what is left out'
-  const unchecked: string[] = []
-  const checkout = await readGitCheckoutStatus(local.top)
-    .catch((error: Error) => {
-      if (!isUntrustedCheckoutError(error)) throw error
-      unchecked.push(`Uncommitted changes, tags and line endings were not checked: ${error.message}`)
-      return readUntrustedCheckoutStatus(local.top, local.workTree)
-    })
-    .catch((error: Error) => error)
+  const location = { cwd: local.top, workTree: local.workTree }
+  const checkout = await readGitCheckoutStatus(location).catch((error: Error) => error)
   if (checkout instanceof Error) {
-    return {
-      ...(await byIgnoreFiles()),
-      strictErrors: [`Git cannot list the files, ${consequence}: ${checkout.message}`],
-    }
+    const problem = (await hasGitAndRepository(local.workTree))
+      ? { errors: [`Git cannot read the checkout (fix that, or publish a fresh clone): ${checkout.message}`] }
+      : { strictErrors: [`Git cannot list the files, ${consequence}: ${checkout.message}`] }
+    return { ...(await byIgnoreFiles()), ...problem }
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
-  return { ...viewOfCheckout(checkout), checkout, strictErrors: unchecked }
+  return { ...viewOfCheckout(checkout), checkout, location }
 }
 
 function viewOfCheckout({ tracked, untracked, changed }: GitCheckoutStatus): GitView {

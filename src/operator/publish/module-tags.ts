@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { runLocalGit } from '../../command-line/local-git.ts'
+import { type LocalGitContext, runLocalGit } from '../../command-line/local-git.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import { listGitRecords } from './git-checkout.ts'
 
@@ -26,15 +26,14 @@ const SAMPLES = /(?:^|\/)(?:examples?|tests?)\//
  * then tags without a prefix. Ignores tags that name another directory.
  * @throws Error if git fails
  */
-export async function findModuleTags(cwd: string, module: ModuleVersionToPublish): Promise<ModuleTags> {
+export async function findModuleTags(git: LocalGitContext, module: ModuleVersionToPublish): Promise<ModuleTags> {
   const { name, system, version } = module
-  const listed = (await runLocalGit({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
+  const listed = (await runLocalGit(git, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
   const tags = listed.filter((tag) => tag !== '' && !/\d\.?$/.test(tag.slice(0, -version.length)))
   if (tags.length === 0) return { names: [], areCertain: false }
 
-  const directory = (await runLocalGit({ cwd }, ['rev-parse', '--show-prefix'])).replace(/\/?\n$/, '')
-  const listTree = (option: string) =>
-    listGitRecords({ cwd }, ['ls-tree', option, '--name-only', '--full-tree', 'HEAD'])
+  const directory = (await runLocalGit(git, ['rev-parse', '--show-prefix'])).replace(/\/?\n$/, '')
+  const listTree = (option: string) => listGitRecords(git, ['ls-tree', option, '--name-only', '--full-tree', 'HEAD'])
   const ownNames = [name, `${system}-${name}`, `${name}-${system}`, directory].flatMap(listSlugsOfEndings)
   const allNames = [...ownNames, ...(await listTree('-dr')).flatMap(listSlugsOfEndings)]
   const longestFirst = allNames.filter((each) => each !== '-').sort((a, b) => b.length - a.length)
@@ -53,13 +52,13 @@ export async function findModuleTags(cwd: string, module: ModuleVersionToPublish
   const candidates = groups.certain ?? groups.similar ?? groups.plain ?? groups.prefixed ?? []
   const certain: string[] = []
   // Some release tools tag a commit that has only the module's files, at its top. Then every path would differ.
-  for (const tag of groups.certain ?? []) if (await hasCurrentDirectory(cwd, tag)) certain.push(tag)
+  for (const tag of groups.certain ?? []) if (await hasCurrentDirectory(git, tag)) certain.push(tag)
   return certain.length > 0 ? { names: certain, areCertain: true } : { names: candidates, areCertain: false }
 }
 
 /** @throws Error if git fails */
-export async function hasGitTags(cwd: string): Promise<boolean> {
-  return (await runLocalGit({ cwd }, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
+export async function hasGitTags(git: LocalGitContext): Promise<boolean> {
+  return (await runLocalGit(git, ['for-each-ref', '--count=1', 'refs/tags'])) !== ''
 }
 
 /**
@@ -73,8 +72,8 @@ function listRivalDirectories(directory: string, files: readonly string[]): stri
   return [...modules].filter((other) => other !== directory && depthOf(other) <= depthOf(directory))
 }
 
-async function hasCurrentDirectory(cwd: string, tag: string): Promise<boolean> {
-  return (await listGitRecords({ cwd }, ['ls-tree', `refs/tags/${tag}`])).length > 0
+async function hasCurrentDirectory(git: LocalGitContext, tag: string): Promise<boolean> {
+  return (await listGitRecords(git, ['ls-tree', `refs/tags/${tag}`])).length > 0
 }
 
 /** `-a-b-` and `-b-` for `a/b`. */

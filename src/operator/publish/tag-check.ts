@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { isUntrustedCheckoutError } from '../../command-line/local-git.ts'
+import { type LocalGitContext, readCheckout } from '../../command-line/local-git.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
 import {
@@ -30,37 +30,36 @@ interface TagComparison {
 }
 
 const NO_FINDINGS: TagFindings = { errors: [], strictErrors: [], warnings: [], paths: [] }
+const NOT_COMPARED = 'The files were not compared with a git tag, because'
 
 /** Compares a checkout with the tag of its version. Of several tags, uses the one with the fewest differences. */
 export async function checkAgainstGitTag(
   selection: ModuleFileSelection,
   options: ModulePublishOptions,
 ): Promise<TagFindings> {
-  const directory = selection.checkoutDirectory
-  if (directory === undefined) return NO_FINDINGS
-  const notCompared = (reason: string) => ({
-    ...NO_FINDINGS,
-    warnings: [`The files were not compared with a git tag, because ${reason}`],
-  })
+  if (selection.checkout === undefined) return NO_FINDINGS
+  // A failure counts as much as the difference that it may hide.
+  let severity: 'errors' | 'strictErrors' = 'errors'
   try {
-    const { names, areCertain } = await findModuleTags(directory, options)
-    const comparisons = await Array.fromAsync(names, (tag) => compare(directory, tag, selection, options))
-    const count = ({ changed, removed }: TagComparison) => changed.length + removed.length
-    const [closest] = comparisons.sort((a, b) => count(a) - count(b))
-    if (closest !== undefined) return report(closest, areCertain)
-    if (!(await hasGitTags(directory))) return NO_FINDINGS
-    return notCompared(
-      `none of this module's tags ends with ${options.version}. If the version is already tagged, check its number, or run git fetch --tags.`,
-    )
+    return await readCheckout(selection.checkout, async (git) => {
+      const { names, areCertain } = await findModuleTags(git, options)
+      if (!areCertain) severity = 'strictErrors'
+      const comparisons = await Array.fromAsync(names, (tag) => compare(git, tag, selection, options))
+      const count = ({ changed, removed }: TagComparison) => changed.length + removed.length
+      const [closest] = comparisons.sort((a, b) => count(a) - count(b))
+      if (closest !== undefined) return report(closest, areCertain)
+      if (!(await hasGitTags(git))) return NO_FINDINGS
+      const warning = `${NOT_COMPARED} none of this module's tags ends with ${options.version}. If the version is already tagged, check its number, or run git fetch --tags.`
+      return { ...NO_FINDINGS, warnings: [warning] }
+    })
   } catch (error) {
-    // The selection has reported that.
-    if (isUntrustedCheckoutError(error as Error)) return NO_FINDINGS
-    return notCompared(`that failed: ${(error as Error).message}`)
+    const message = `${NOT_COMPARED} git failed (fix that, or publish a fresh clone): ${(error as Error).message}`
+    return { ...NO_FINDINGS, [severity]: [message] }
   }
 }
 
 async function compare(
-  directory: string,
+  git: LocalGitContext,
   tag: string,
   selection: ModuleFileSelection,
   { include }: ModulePublishOptions,
@@ -69,7 +68,7 @@ async function compare(
   const entries = new Map(selection.entries.map((entry) => [entry.path.normalize(), entry]))
   const directories = new Set([...entries.keys()].flatMap((path) => listPathPrefixes(path).slice(0, -1)))
   const isConfirmed = createConfirmationMatcher(include)
-  const differences = await listGitDifferences(directory, `refs/tags/${tag}`)
+  const differences = await listGitDifferences(git, `refs/tags/${tag}`)
   const [changed, removed]: [string[], string[]] = [[], []]
   for (const { path, objectId } of differences) {
     // What is not checked out has its own check.

@@ -1,8 +1,8 @@
 import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
-import { runLocalGit } from '../../command-line/local-git.ts'
-import { SUBMODULE_MODE } from './git-checkout.ts'
+import { type LocalGitContext, readCheckout, runLocalGit } from '../../command-line/local-git.ts'
+import { listGitRecords, SUBMODULE_MODE } from './git-checkout.ts'
 import type { LocalModuleFileEntry } from './module-source.ts'
 
 /** A path that git reports as changed, added or deleted since a commit. */
@@ -13,29 +13,42 @@ export interface GitDifference {
   readonly objectId: string
 }
 
+/** A job's container may lack the Git LFS that its checkout requires. `hasContentOfGitObject` needs no filter. */
+const WITHOUT_LFS = ['process=', 'clean=', 'required=false'].flatMap((setting) => ['-c', `filter.lfs.${setting}`])
+
 /**
  * Compares the files on disk with a commit, also in submodules. Untracked files and modes on disk do not count.
  * @throws Error if git fails
  */
-export async function listGitDifferences(cwd: string, revision: string): Promise<GitDifference[]> {
-  const options = ['--raw', '--no-abbrev', '--no-renames', '--relative', '--ignore-submodules=untracked']
+export async function listGitDifferences(git: LocalGitContext, revision: string): Promise<GitDifference[]> {
+  const index = await listGitRecords(git, ['ls-files', '--stage'])
+  // To look for changed files in a submodule, git would use its configuration, whoever owns it.
+  const options = ['--raw', '--no-abbrev', '--no-renames', '--relative', '--ignore-submodules=dirty']
+  const diff = ['-c', 'core.fileMode=false', 'diff', '-z', ...options, revision, '--']
   // Two records for each path: `:OLD_MODE NEW_MODE OLD_OBJECT NEW_OBJECT STATUS`, and the path.
-  const output = await runLocalGit({ cwd }, ['-c', 'core.fileMode=false', 'diff', '-z', ...options, revision, '--'])
+  const output = await runLocalGit(git, diff).catch(() => runLocalGit(git, [...WITHOUT_LFS, ...diff]))
   const records = output.split('\0').slice(0, -1)
   const differences: GitDifference[][] = []
   for (let at = 0; at < records.length; at += 2) {
     const [summary = '', path = ''] = records.slice(at, at + 2)
     const [oldMode, newMode, objectId = ''] = summary.slice(1).split(' ')
     const isSubmodule = oldMode === SUBMODULE_MODE || newMode === SUBMODULE_MODE
-    differences.push(isSubmodule ? await listInSubmodule(cwd, { path, objectId }) : [{ path, objectId }])
+    differences.push(isSubmodule ? await listInSubmodule(git.cwd, { path, objectId }) : [{ path, objectId }])
+  }
+  // The other submodules are at the right commit. A line is `MODE OBJECT STAGE\tPATH`.
+  for (const line of index.filter((each) => each.startsWith(SUBMODULE_MODE))) {
+    const path = line.slice(line.indexOf('\t') + 1)
+    if (!records.includes(path) && existsSync(join(git.cwd, path, '.git')))
+      differences.push(await listInSubmodule(git.cwd, { path, objectId: 'HEAD' }))
   }
   return differences.flat()
 }
 
-async function listInSubmodule(cwd: string, { path, objectId }: GitDifference): Promise<GitDifference[]> {
+async function listInSubmodule(parent: string, { path, objectId }: GitDifference): Promise<GitDifference[]> {
   const whole = [{ path: `${path}/`, objectId }]
-  if (!existsSync(join(cwd, path, '.git'))) return whole
-  return await listGitDifferences(join(cwd, path), objectId).then(
+  const cwd = join(parent, path)
+  if (!existsSync(join(cwd, '.git'))) return whole
+  return await readCheckout({ cwd, workTree: cwd }, (git) => listGitDifferences(git, objectId)).then(
     (inner) => inner.map((each) => ({ ...each, path: `${path}/${each.path}` })),
     // The submodule is new, or is a shallow clone without that commit.
     () => whole,
