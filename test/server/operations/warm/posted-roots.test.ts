@@ -126,3 +126,19 @@ test.each<[Files, boolean]>([
 ])('posted files succeed only if they can name something to warm: %j', async (configuration, succeeded) => {
   expect(await warm({ configuration })).toMatchObject({ succeeded })
 })
+
+test.each<[string, Files, string[], Files?]>([
+  ['in the root', { 'prod.tfvars': 'dir = "b"' }, ['prod.tfvars']],
+  ['one directory below', { 'env/prod.tfvars.json': '{"dir":"b"}' }, ['env/prod.tfvars.json']],
+  ['unless it sets another variable', { 'prod.tfvars': 'other = "b"' }, []],
+  ['unless it belongs to another module', { 'child/prod.tfvars': 'dir = "b"' }, []],
+  ['unless the request has the value', { 'prod.tfvars': 'dir = "b"' }, [], { TF_CLI_ARGS: '-var dir=child' }],
+])(
+  'a posted file for -var-file that may change a source is not covered: %s',
+  async (_, files, gaps, environment = {}) => {
+    const main = `variable "dir" {\n  default = "child"\n}\n${call(`./\${var.dir}`)}`
+    const configuration = { 'main.tf': main, 'child/main.tf': '', ...files }
+    const posted = await warm({ configuration, client: 'tofu', checkout: { environment } })
+    expect(posted).toMatchObject({ gaps, succeeded: gaps.length === 0 })
+  },
+)

@@ -132,6 +132,12 @@ test.each([
   expect((await resume()).job).toMatchObject({ succeeded: true, outcomes: { done: 2 } })
 })
 
+test('a file for -var-file that sets a needed variable is not stored, and still fails a resumed job', async () => {
+  const { journal, resume } = await interrupt(inFiles({ 'prod.tfvars': TFVARS })(direct()))
+  expect(journal).not.toContain(SECRET)
+  expect((await resume()).job).toMatchObject({ succeeded: false, coverage: { notCovered: [{ file: 'prod.tfvars' }] } })
+})
+
 test('a resumed job uses the default of a variable that no withheld file sets', async () => {
   const { resume } = await interrupt(inFiles({ 'terraform.tfvars': `password = "${SECRET}"` })(indirect()))
   expect((await resume()).job).toMatchObject({ succeeded: true, outcomes: { done: 2 } })
