@@ -21,7 +21,7 @@ const Checkout = z.strictObject({
   links: z.record(path, path).optional(),
   /**
    * Environment variables for `init`: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. A
-   * `TF_VAR_…` with the value `\0withheld` is set, but whatever needs its value is not covered.
+   * variable with the value `\0withheld` is set, but whatever needs its value is not covered.
    */
   environment: z.record(z.string().max(256), z.string().max(4_096)).optional(),
   /** Has no effect. The command of version 1.6 sends it if `TF_CLI_ARGS` in `environment` has `-var`. */

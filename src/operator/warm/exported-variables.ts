@@ -20,6 +20,7 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
   readonly #given: Readonly<Record<string, string>>
   readonly #exported: ReadonlyMap<string, string>
   readonly #sensitive = new Set<string>()
+  readonly #lookedFor = new Set<string>()
   readonly #usedAsText = new Set<string>()
   readonly #usedAsCollection = new Map<string, HclValue>()
   readonly #members = new UsedMemberTracker()
@@ -46,6 +47,16 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
   /** Also true for a variable that is not set. */
   wasRead(name: string): boolean {
     return this.#usedAsText.has(name) || this.#usedAsCollection.has(name)
+  }
+
+  /** True if a scan needed this input variable, wherever its value came from. */
+  needsInput(variable: string): boolean {
+    return this.#lookedFor.has(TF_VAR_PREFIX + variable)
+  }
+
+  override has(name: string): boolean {
+    this.#lookedFor.add(name)
+    return super.has(name)
   }
 
   override get(name: string): string | undefined {

@@ -3,12 +3,17 @@ import type { InitEnvironment } from '../../terraform/hcl/init-environment.ts'
 import type { InitRequirements } from '../../terraform/hcl/requirement-scan.ts'
 import { scanForBothClients } from '../../terraform/hcl/root-search.ts'
 import { type SourceFileSystem, SourceTree } from '../../terraform/hcl/source-tree.ts'
-import { TF_CLI_ARGS_VARIABLES } from '../../terraform/hcl/variable-arguments.ts'
+import { listTfCliArgsVariables, TF_CLI_ARGS_VARIABLES } from '../../terraform/hcl/variable-arguments.ts'
+import { WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ExportedVariableTracker } from './exported-variables.ts'
 
 /** These choose the client and its registry, as `--for` does, and often name the mirror itself. */
 const CLIENT_SETTING = /^(?:TG_TF_PATH|TERRAGRUNT_TFPATH|TG_TF_DEFAULT_REGISTRY_HOST)$/
+/** The mirror reads these outside of any expression, where a value cannot be unknown. */
+const SCAN_SETTING = /^(?:(?:TG|TERRAGRUNT)_SOURCE(?:_MAP)?|GIT_LFS_SKIP_SMUDGE)$/
+/** A call with a default. The second group is that default, if it is a plain string. */
+const GET_ENV_CALL = /\bget_env\(\s*"(\w+)"\s*,\s*(?:"([^"\\$%]*)"\s*\))?/g
 
 /**
  * Reports the roots for which `init` would install something else, because of an exported variable that `warm` does not
@@ -19,9 +24,7 @@ export async function findVariablesIgnoredByWarm(
   used: ExportedVariableTracker,
   openFiles: (environment: InitEnvironment) => SourceFileSystem,
 ): Promise<UncoveredDependency[]> {
-  const ignored = Object.entries(process.env).flatMap(([name, value = '']) =>
-    used.has(name) || !maySelectItems(name, value) ? [] : [[name, value] as const],
-  )
+  const ignored = listUnsent(used)
   const names = ignored.map(([name]) => name).filter((name) => used.wasRead(name))
   if (names.length === 0) return []
   const forWarm = new SourceTree(openFiles(new Map(used)))
@@ -35,6 +38,35 @@ export async function findVariablesIgnoredByWarm(
     if (needed.some((choice) => !warmed.has(choice))) gaps.push({ file: path || '.', reason, remedy })
   }
   return gaps
+}
+
+/**
+ * Names what is exported, but was not needed by the scan that `used` has seen. A remote module may still need it, and
+ * the mirror must then not use a default. Other variables than those in `sentFiles` are not named.
+ */
+export function withholdUnreadVariables(
+  used: ExportedVariableTracker,
+  sentFiles: readonly string[],
+): Record<string, string> {
+  const calls = sentFiles.flatMap((text) => [...text.matchAll(GET_ENV_CALL)])
+  const withhold = (name: string, value: string): string => {
+    if (TF_CLI_ARGS_VARIABLES.includes(name)) {
+      const unread = listTfCliArgsVariables(value).filter((variable) => !used.needsInput(variable))
+      return unread.map((variable) => `-var=${variable}=${WITHHELD_TF_VAR_VALUE}`).join(' ')
+    }
+    if (used.wasRead(name) || SCAN_SETTING.test(name)) return ''
+    if (/^(?:TG|TERRAGRUNT)_FEATURE$/.test(name))
+      return Array.from(value.matchAll(/(?<=^|,)\s*[\w-]+=/g), ([flag]) => flag + WITHHELD_TF_VAR_VALUE).join()
+    return calls.some(([, read, fallback]) => read === name && fallback !== value) ? WITHHELD_TF_VAR_VALUE : ''
+  }
+  const withheld = listUnsent(used).map(([name, value]) => [name, withhold(name, value)] as const)
+  return Object.fromEntries(withheld.filter(([, text]) => text !== ''))
+}
+
+function listUnsent(used: ExportedVariableTracker): (readonly [name: string, value: string])[] {
+  return Object.entries(process.env).flatMap(([name, value = '']) =>
+    used.has(name) || !maySelectItems(name, value) ? [] : [[name, value] as const],
+  )
 }
 
 /** Many pipelines export arguments such as `-no-color`, which are not worth two more scans. */

@@ -4,7 +4,7 @@ import { TF_VAR_PREFIX } from './withheld-tf-var.ts'
 
 /**
  * The environment variables of `init`. `get` counts as a use of the value, and throws `HclNotConstantError` for a
- * `TF_VAR_…` that was withheld. The optional methods are for an implementation that decides what to send.
+ * value that was withheld. The optional methods are for an implementation that decides what to send.
  */
 export interface InitEnvironment extends ReadonlyMap<string, string> {
   /** Like `type.read` for the value of `name`, but only the members that are read count as used. */

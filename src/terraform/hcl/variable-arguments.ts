@@ -1,4 +1,5 @@
 import { HclNotConstantError } from './value.ts'
+import { WITHHELD_TF_VAR_VALUE } from './withheld-tf-var.ts'
 
 /** In the order in which clients put their arguments on the command line. */
 export const TF_CLI_ARGS_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
@@ -7,13 +8,18 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
 
 /**
  * The text that `-var` in `TF_CLI_ARGS` or `TF_CLI_ARGS_init` gives a variable; undefined if there is none.
- * @throws HclNotConstantError if a `-var-file` could override it
+ * @throws HclNotConstantError if a `-var-file` could override it, or if its value was withheld
  */
 export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
   for (const { option, value } of listVariableOptions(listInitArgsFromEnv(environment)).reverse()) {
     if (option === 'var-file')
       throw new HclNotConstantError(
         `var.${name} may be set by -var-file, which is not read; add -var after that option`,
+      )
+    if (value === `${name}=${WITHHELD_TF_VAR_VALUE}`)
+      throw new HclNotConstantError(
+        `an exported -var sets var.${name}, but warm did not send its value, because it may be a secret`,
+        `If it is no secret, pass --env 'TF_CLI_ARGS=-var ${name}=VALUE'.`,
       )
     if (option === 'var' && value.startsWith(`${name}=`)) return value.slice(name.length + 1)
   }
@@ -47,6 +53,13 @@ export function redactTfCliArgs(
     else withheld.push(variable)
   }
   return { text: kept.map((word) => word.replace(/[\s'"\\]/g, '\\$&')).join(' '), withheld }
+}
+
+/** The variables that `-var` sets in the value of a `TF_CLI_ARGS` variable. */
+export function listTfCliArgsVariables(text: string): string[] {
+  return listVariableOptions(splitWords(text)).flatMap(({ option, value }) =>
+    option === 'var' ? (/^[\w-]+(?==)/.exec(value) ?? []) : [],
+  )
 }
 
 /** Each `-var` and `-var-file`, in order. */

@@ -128,6 +128,31 @@ describe('a value that only a remote module needs is not covered, and never repl
     expect(versions).not.toContain('1.0.0')
     expect(await warm(files, exported, exported)).toMatchObject({ gaps: [] })
   })
+
+  const FROM_ENV = { 'terragrunt.hcl': `${UNIT}inputs = { release = get_env("STAGE_TAG", "1.0.0") }` }
+  const FROM_FLAG = {
+    'terragrunt.hcl': `${UNIT}feature "tag" {\n  default = "1.0.0"\n}\ninputs = { release = feature.tag.value }`,
+  }
+  const FROM_VARIABLE = { 'main.tf': RELEASE + callOuter('var.release') }
+
+  test.each<[string, Texts, Texts]>([
+    ['get_env', FROM_ENV, { STAGE_TAG: '2.0.0' }],
+    ['a feature flag', FROM_FLAG, { TG_FEATURE: `key=${SECRET},tag=2.0.0` }],
+    ['-var', FROM_VARIABLE, { TF_CLI_ARGS_init: `-var release=2.0.0 -var password=${SECRET}` }],
+  ])('a value for %s, until it is passed', async (_, files, exported) => {
+    expect(await warm(files, exported)).toEqual({ versions: [], gaps: [expect.stringContaining('did not send')] })
+    const given = Object.entries(exported).map(([name, value]) => [name, value.replace(SECRET, '')])
+    expect(await warm(files, exported, Object.fromEntries(given))).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+
+  test.each<[string, Texts, Texts]>([
+    ['has the default of get_env', FROM_ENV, { STAGE_TAG: '1.0.0' }],
+    ['is for another input', { 'terragrunt.hcl': `${UNIT}inputs = { key = get_env("KEY", "") }` }, { KEY: SECRET }],
+    ['sets another feature flag', FROM_FLAG, { TG_FEATURE: `key=${SECRET}` }],
+    ['sets another variable', FROM_VARIABLE, { TF_CLI_ARGS: `-var password=${SECRET}` }],
+  ])('but nothing fails for a value that %s', async (_, files, exported) => {
+    expect(await warm(files, exported)).toEqual({ versions: ['1.0.0'], gaps: [] })
+  })
 })
 
 describe('a value in the credentials of a source is never sent, and that source is not covered', () => {

@@ -1,7 +1,7 @@
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type { InitEnvironment } from '../../../terraform/hcl/init-environment.ts'
 import type { SourceTree } from '../../../terraform/hcl/source-tree.ts'
-import { createWithheldTfVarError, isWithheldTfVar } from '../../../terraform/hcl/withheld-tf-var.ts'
+import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../../../terraform/hcl/withheld-tf-var.ts'
 
 /** What has been read of a request's files and environment. It grows while a job follows remote modules. */
 export class WarmInputUsage {
@@ -34,7 +34,7 @@ class TrackedEnvironment extends Map<string, string> {
   override get(name: string): string | undefined {
     this.#used.add(name)
     const value = super.get(name)
-    if (isWithheldTfVar(name, value)) throw createWithheldTfVarError(name)
+    if (value === WITHHELD_TF_VAR_VALUE) throw createWithheldTfVarError(name)
     return value
   }
 

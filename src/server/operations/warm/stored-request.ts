@@ -11,7 +11,7 @@ import {
 import { isRedactedVariableFile } from '../../../terraform/hcl/terragrunt/variable-file.ts'
 import { redactTfCliArgs, TF_CLI_ARGS_VARIABLES } from '../../../terraform/hcl/variable-arguments.ts'
 import { AutoLoadedTfvars } from '../../../terraform/hcl/variable-files.ts'
-import { isWithheldTfVar } from '../../../terraform/hcl/withheld-tf-var.ts'
+import { WITHHELD_TF_VAR_VALUE } from '../../../terraform/hcl/withheld-tf-var.ts'
 import {
   isVersionPinFile,
   MISE_SETTINGS_FILE,
@@ -43,9 +43,7 @@ interface PostedFile {
 
 /** False if the request can be stored as it is, whatever its job reads. */
 export function mayWithholdInputs({ configuration, checkout }: WarmJobRequest): boolean {
-  const hasEnvironment = Object.entries(checkout?.environment ?? {}).some(
-    ([name, value]) => !isWithheldTfVar(name, value),
-  )
+  const hasEnvironment = Object.values(checkout?.environment ?? {}).some((value) => value !== WITHHELD_TF_VAR_VALUE)
   return hasEnvironment || Object.keys(configuration).some((key) => !isSentInFull(cleanConfigurationPath(key)))
 }
 
@@ -171,7 +169,7 @@ function redactEnvironment(
       const args = redactTfCliArgs(value, (variable) => usage.environment.has(`TF_VAR_${variable}`))
       kept.set(name, args.text)
       for (const variable of args.withheld) withheld.add(`TF_VAR_${variable}`)
-    } else if (usage.environment.has(name) || SETTINGS.includes(name) || isWithheldTfVar(name, value))
+    } else if (usage.environment.has(name) || SETTINGS.includes(name) || value === WITHHELD_TF_VAR_VALUE)
       kept.set(name, value)
     else withheld.add(name)
   }

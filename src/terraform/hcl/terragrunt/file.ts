@@ -18,6 +18,7 @@ import {
   type HclValue,
   lazyHclValue,
 } from '../value.ts'
+import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../withheld-tf-var.ts'
 import {
   createTerragruntFunctions,
   fileExistsForTerragrunt,
@@ -237,6 +238,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
       ?.replace(/^[^=]*=/, '')
       .trim()
     if (given === undefined) return fallback
+    if (given === WITHHELD_TF_VAR_VALUE) throw createWithheldTfVarError('TG_FEATURE')
     if (typeof fallback === 'boolean') return asHclBoolean(given)
     if (typeof fallback === 'number') return asHclNumber(given)
     return given
