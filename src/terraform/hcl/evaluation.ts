@@ -8,6 +8,7 @@ import {
 } from './functions.ts'
 import { type CompoundExpression, type ForExpression, type HclExpression, isExpressionKind } from './hcl-body.ts'
 import { SparseHclObject } from './sparse-object.ts'
+import { assertHclInputIsNeeded, checkUnreadHclMembers } from './unread-members.ts'
 import {
   asHclBoolean,
   asHclList,
@@ -30,6 +31,8 @@ export interface HclEvaluationScope {
   readonly names: HclObjectValue
   /** Functions in addition to the built-in pure ones. */
   readonly functions?: HclFunctionTable
+  /** Inside `try` and `can`, receives the members of each object that is written there. */
+  readonly writtenMembers?: (() => HclValue)[]
 }
 
 /** An expression, and the scope that it is written in. */
@@ -134,7 +137,13 @@ function compute(expression: CompoundExpression, scope: HclEvaluationScope): Hcl
     case 'list':
       return expression.items.map(({ value }) => of(value))
     case 'object':
-      return new Map(expression.entries.map(({ key, value }) => [asHclString(of(key)), lazyMember(value, () => scope)]))
+      return new Map(
+        expression.entries.map(({ key, value }) => {
+          const member = lazyMember(value, () => scope)
+          scope.writtenMembers?.push(member)
+          return [asHclString(of(key)), member]
+        }),
+      )
     case 'template':
       return joinHclStringsWithinLimit(expression.parts.map((part) => asHclString(of(part))))
     case 'condition':
@@ -175,7 +184,10 @@ function evaluateCall(
   if (name === 'try' || name === 'can') {
     for (const argument of args) {
       try {
-        const value = evaluateExpression(argument, scope)
+        const writtenMembers: (() => HclValue)[] = []
+        const value = evaluateExpression(argument, { ...scope, writtenMembers })
+        // Clients evaluate the whole argument, so a member that is never read can fail it too.
+        checkUnreadHclMembers(writtenMembers)
         return name === 'can' || value
       } catch (error) {
         if (!(error instanceof CatchableHclError)) throw error
@@ -186,6 +198,7 @@ function evaluateCall(
   }
   const apply = [scope.functions ?? {}, PURE_HCL_FUNCTIONS].find((functions) => Object.hasOwn(functions, name))?.[name]
   if (apply === undefined) throw new HclNotConstantError(`it calls ${name}(), which is not evaluated`)
+  if (!Object.hasOwn(PURE_HCL_FUNCTIONS, name)) assertHclInputIsNeeded()
   const values = args.map((argument) => evaluateExpression(argument, scope))
   const spread = spreads ? asHclList(values.pop()).map((value) => withHclEvaluationBudget(() => value)) : []
   const all = [...values, ...spread]
@@ -213,6 +226,7 @@ function evaluateFor(expression: ForExpression, scope: HclEvaluationScope): HclV
   return new Map(
     Array.from(byKey, ([name, group]) => {
       const values = lazyHclValue(() => group.map((inner) => evaluateExpression(value, inner)))
+      scope.writtenMembers?.push(values)
       return [name, () => (groups ? values() : (values()[0] ?? null))]
     }),
   )

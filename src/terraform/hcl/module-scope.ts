@@ -10,6 +10,7 @@ import {
 import type { HclFunctionTable } from './functions.ts'
 import { RUNNER_FILES, useRunnerVariable } from './runner-variables.ts'
 import type { SourceDirectory } from './source-tree.ts'
+import { assertHclInputIsNeeded } from './unread-members.ts'
 import {
   asHclBoolean,
   asHclString,
@@ -38,6 +39,7 @@ export function createHclModuleScope(
 ): HclEvaluationScope {
   const { tree, path } = directory
   const variable = (name: string): HclValue => {
+    assertHclInputIsNeeded()
     const { default: fallback, type: written, nullable = true, sensitive } = variables.get(name) ?? {}
     const type = new VariableTypeConstraint(name, written, { isSensitive: sensitive === true || sensitive === 'true' })
     const given = inputs(name, type)

@@ -1,4 +1,5 @@
 import type { HclEvaluationScope } from './evaluation.ts'
+import { assertHclInputIsNeeded } from './unread-members.ts'
 import { type HclValue, isHclObject, lazyHclValue } from './value.ts'
 
 /** Stands for a value that was not sent to the mirror, or not stored there. */
@@ -21,6 +22,8 @@ export class UsedMemberTracker {
       Array.from(value, ([key, member]) => {
         const tracked: () => HclValue = lazyHclValue(() => {
           const result = this.track(member())
+          // An object reveals only the names of its members.
+          if (!isHclObject(result)) assertHclInputIsNeeded()
           this.#used.add(tracked)
           return result
         })

@@ -5,6 +5,7 @@ import { getTerraformFileKind } from './file-names.ts'
 import type { HclExpressionWithLine } from './hcl-body.ts'
 import { HclFileError } from './hcl-file-error.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
+import { assertHclInputIsNeeded } from './unread-members.ts'
 import { createRedactedValueScope, UsedMemberTracker } from './used-members.ts'
 import { HclNotConstantError, type HclValue } from './value.ts'
 
@@ -63,6 +64,7 @@ export class AutoLoadedTfvars {
    * @throws HclNotConstantError
    */
   get(name: string, isExcluded?: (file: string) => boolean): HclValue | undefined {
+    assertHclInputIsNeeded()
     this.#requested.add(name)
     const excluded = isExcluded && this.#originalNames().map(isExcluded)
     if (excluded?.every(Boolean)) return undefined
@@ -73,6 +75,7 @@ export class AutoLoadedTfvars {
     if (excluded?.includes(true))
       throw new HclNotConstantError(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
+      assertHclInputIsNeeded()
       for (const path of this.#paths) this.#directory.tree.files.onWithheldValue?.(path, name)
       throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and the mirror does not have its value`)
     }

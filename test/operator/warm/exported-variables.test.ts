@@ -233,6 +233,26 @@ test.each(['local.args', 'concat(local.args, ["-input=false"])'])(
   },
 )
 
+describe('inside try, a member that no source reads', () => {
+  test('selects the fallback if it fails', async () => {
+    const files = {
+      'main.tf': `variable "all" {}\n${callNet('try({ for k, v in var.all : k => v.tag }.net, "2.0.0")')}`,
+      'terraform.tfvars': `all = { net = { tag = "1.0.0" }, other = { tag = "${SECRET}" }, bad = {} }`,
+    }
+    expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+
+  test('fails nothing if it is unknown, and no secret is sent for it', async () => {
+    const unread = 'a = upper(var.password), b = file("key.txt"), c = var.settings.key, d = aws_x.y.id'
+    const files = {
+      'main.tf': SETTINGS + callNet(`try({ tag = var.settings.tag, ${unread} }.tag, "1.0.0")`),
+      'terraform.tfvars': `settings = { tag = "2.0.0", key = "${SECRET}" }`,
+      'key.txt': SECRET,
+    }
+    expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+})
+
 test('a needed value that is too long for the API is withheld', async () => {
   const files = { 'main.tf': RELEASE + callNet('trimspace(var.release)') }
   expect((await warm(files, { TF_VAR_release: '2.0.0'.padEnd(5_000) })).gaps).toEqual([NOT_SENT])
