@@ -9,9 +9,12 @@ import {
   isSeq,
   Lexer,
   Parser,
+  type Scalar,
   type YAMLError,
   type YAMLMap,
+  type YAMLSeq,
 } from 'yaml'
+import { YamlTokenChecker } from './yaml-token-check.ts'
 
 /** Clients accept repeated keys and the booleans of YAML 1.1, whichever version a document states. */
 const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
@@ -27,6 +30,8 @@ const OPTIONS: ConstructorParameters<typeof Composer>[0] = {
     },
   ],
 }
+
+const STANDARD_TAG = 'tag:yaml.org,2002:'
 
 /** The library is recursive, and very slow once the stack is full. Real files have about ten levels. */
 const MAX_DEPTH = 200
@@ -73,7 +78,9 @@ function* parseTokens(text: string): Generator<CST.Token> {
   const parser = new Parser()
   // This private method only decides which node a comment belongs to, and takes quadratic time after blank lines.
   Reflect.set(parser, 'atIndentedComment', () => false)
+  const checker = new YamlTokenChecker(parser)
   for (const source of createLenientLexer().lex(text)) {
+    if (!checker.accepts(source)) throw new InvalidYamlError('clients do not allow a tab, ? or : here')
     yield* parser.next(source)
     if (parser.stack.length > MAX_PARSER_STACK)
       throw new YamlTooDeepError(`the YAML text is nested more than ${MAX_DEPTH} levels deep`)
@@ -81,18 +88,25 @@ function* parseTokens(text: string): Generator<CST.Token> {
   yield* parser.end()
 }
 
-/** Such a key is invalid anyway, and the library would search it for line breaks once for each key around it. */
+/** A collection is no valid key, and the library would search it for line breaks once for each key around it. */
 function* checkKeys(tokens: Iterable<CST.Token>): Generator<CST.Token> {
   for (const token of tokens) {
-    if (token.type === 'document' && hasCollectionAsKey(token.value))
-      throw new InvalidYamlError('a key is a list or a map')
+    if (token.type === 'document' && hasInvalidKey(token.value))
+      throw new InvalidYamlError('a key is a list or a map, or spans lines')
     yield token
   }
 }
 
-function hasCollectionAsKey(token: CST.Token | undefined): boolean {
+function hasInvalidKey(token: CST.Token | undefined): boolean {
   if (!CST.isCollection(token)) return false
-  return token.items.some(({ key, value }) => CST.isCollection(key) || hasCollectionAsKey(value))
+  return token.items.some((item) => CST.isCollection(item.key) || spansLines(item) || hasInvalidKey(item.value))
+}
+
+/** Clients need a key and its colon on one line, also in braces, unless `?` introduces the key. */
+function spansLines({ start, key, sep = [] }: CST.CollectionItem): boolean {
+  const colon = sep.findIndex(({ type }) => type === 'map-value-ind')
+  if (colon < 0 || !CST.isScalar(key) || start.some(({ type }) => type === 'explicit-key-ind')) return false
+  return [key, ...sep.slice(0, colon)].some(({ source }) => source.includes('\n'))
 }
 
 /**
@@ -125,6 +139,15 @@ function isDocumentInClients({ directives, contents }: Document.Parsed): boolean
   return directives.docStart === true || !isEmpty
 }
 
+/** Clients reject any other tag, such as `!Ref`. The library keeps the text of a scalar that it cannot resolve. */
+function listFittingTags(node: Scalar | YAMLSeq | YAMLMap): string[] {
+  if (!isScalar(node)) return [isMap(node) ? 'map' : 'seq']
+  const { value } = node
+  if (value === null) return ['null']
+  if (typeof value === 'boolean') return ['bool']
+  return ['str', 'binary', ...(/^[-+.\d]/.test(String(value)) ? ['int', 'float', 'timestamp'] : [])]
+}
+
 /** The library's own conversion takes quadratic time for many aliases, and merges keys in another order. */
 class NodeConverter {
   readonly #anchors = new Map<string, { readonly value: unknown; readonly size: number }>()
@@ -144,7 +167,10 @@ class NodeConverter {
     return null
   }
 
-  #define({ anchor }: { readonly anchor?: string }, convert: () => unknown): unknown {
+  #define(node: Scalar | YAMLSeq | YAMLMap, convert: () => unknown): unknown {
+    const { anchor, tag } = node
+    if (tag !== undefined && !listFittingTags(node).some((name) => tag === STANDARD_TAG + name))
+      throw new InvalidYamlError('a tag is unknown, or does not fit its value')
     const sizeBefore = this.#size
     this.#size += 1
     const value = convert()
