@@ -7,6 +7,8 @@ import { promisify } from 'node:util'
 export interface LocalGitContext {
   readonly cwd: string
   readonly env?: NodeJS.ProcessEnv
+  /** True for the stand-in of a partial clone, which has no remote to fetch the missing objects from. */
+  readonly mayLackObjects?: boolean
 }
 
 /** A directory, and the top of the work tree that it is in. */
@@ -61,8 +63,8 @@ export async function readCheckout<T>(
     if (!(error as Error).message.includes('safe.directory')) throw error
   }
   await using temporary = await mkdtempDisposable(join(tmpdir(), 'terramirror-git-'))
-  const standIn = await createStandIn(await findGitDirectory(workTree), temporary.path)
-  return await read({ cwd, env: { GIT_DIR: standIn, GIT_WORK_TREE: resolve(workTree) } })
+  const { directory, mayLackObjects } = await createStandIn(await findGitDirectory(workTree), temporary.path)
+  return await read({ cwd, env: { GIT_DIR: directory, GIT_WORK_TREE: resolve(workTree) }, mayLackObjects })
 }
 
 /** False without git, and if `.git` leads to no repository, as in a linked work tree that was mounted alone. */
@@ -86,7 +88,7 @@ async function findGitDirectory(workTree: string): Promise<string> {
  * Fills `empty` with a repository that has the commits, refs, index and ignore rules of the git directory `own`, but
  * neither its hooks nor the rest of its configuration. Returns its git directory.
  */
-async function createStandIn(own: string, empty: string): Promise<string> {
+async function createStandIn(own: string, empty: string): Promise<{ directory: string; mayLackObjects: boolean }> {
   // A linked work tree has its own index and HEAD, but shares the other files with the main one.
   const common = resolve(own, (await readOptionalFile(join(own, 'commondir'))).trimEnd())
   const config = await readOptionalFile(join(common, 'config'))
@@ -101,12 +103,13 @@ async function createStandIn(own: string, empty: string): Promise<string> {
   for (const file of ['info/exclude', 'info/attributes'])
     await writeFile(join(empty, file), await readOptionalFile(join(common, file)))
   await shareRefsAndIndex(common, empty)
-  if (own === common) return empty
+  const mayLackObjects = /^(?:remote\..*\.promisor|extensions\.partialclone)$/m.test(settings.replaceAll('\0', '\n'))
+  if (own === common) return { directory: empty, mayLackObjects }
   const linked = join(empty, 'worktrees/own')
   await mkdir(linked, { recursive: true })
   await writeFile(join(linked, 'commondir'), '../..')
   await shareRefsAndIndex(own, linked)
-  return linked
+  return { directory: linked, mayLackObjects }
 }
 
 /** Files are copied, because `git diff` rewrites the index. Its time tells git which files it must read again. */

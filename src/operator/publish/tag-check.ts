@@ -42,6 +42,7 @@ export async function checkAgainstGitTag(
   let severity: 'errors' | 'strictErrors' = 'errors'
   try {
     return await readCheckout(selection.checkout, async (git) => {
+      if (git.mayLackObjects) severity = 'strictErrors'
       const { names, areCertain } = await findModuleTags(git, options)
       if (!areCertain) severity = 'strictErrors'
       const comparisons = await Array.fromAsync(names, (tag) => compare(git, tag, selection, options))

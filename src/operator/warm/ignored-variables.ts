@@ -12,6 +12,8 @@ import type { ExportedVariableTracker } from './exported-variables.ts'
 const CLIENT_SETTING = /^(?:TG_TF_PATH|TERRAGRUNT_TFPATH|TG_TF_DEFAULT_REGISTRY_HOST)$/
 /** The mirror reads these outside of any expression, where a value cannot be unknown. */
 const SCAN_SETTING = /^(?:(?:TG|TERRAGRUNT)_SOURCE(?:_MAP)?|GIT_LFS_SKIP_SMUDGE)$/
+/** No secret, and every pipeline exports some, such as `CI=true`. Withholding them would fail correct warms. */
+const SWITCH_VALUE = /^(?:true|false|0|1)$/i
 /** A call with a default. The second group is that default, if it is a plain string. */
 const GET_ENV_CALL = /\bget_env\(\s*"(\w+)"\s*,\s*(?:"([^"\\$%]*)"\s*\))?/g
 
@@ -57,7 +59,8 @@ export function withholdUnreadVariables(
     if (used.wasRead(name) || SCAN_SETTING.test(name)) return ''
     if (/^(?:TG|TERRAGRUNT)_FEATURE$/.test(name))
       return Array.from(value.matchAll(/(?<=^|,)\s*[\w-]+=/g), ([flag]) => flag + WITHHELD_TF_VAR_VALUE).join()
-    return calls.some(([, read, fallback]) => read === name && fallback !== value) ? WITHHELD_TF_VAR_VALUE : ''
+    if (!calls.some(([, read, fallback]) => read === name && fallback !== value)) return ''
+    return SWITCH_VALUE.test(value) ? value : WITHHELD_TF_VAR_VALUE
   }
   const withheld = listUnsent(used).map(([name, value]) => [name, withhold(name, value)] as const)
   return Object.fromEntries(withheld.filter(([, text]) => text !== ''))

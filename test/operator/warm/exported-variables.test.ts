@@ -133,6 +133,7 @@ describe('a value that only a remote module needs is not covered, and never repl
   const FROM_FLAG = {
     'terragrunt.hcl': `${UNIT}feature "tag" {\n  default = "1.0.0"\n}\ninputs = { release = feature.tag.value }`,
   }
+  const MERGED_IN_CI = 'merge({ release = "1.0.0" }, get_env("IN_CI", "false") == "true" ? { ci = true } : {})'
   const FROM_VARIABLE = { 'main.tf': RELEASE + callOuter('var.release') }
 
   test.each<[string, Texts, Texts]>([
@@ -148,6 +149,7 @@ describe('a value that only a remote module needs is not covered, and never repl
   test.each<[string, Texts, Texts]>([
     ['has the default of get_env', FROM_ENV, { STAGE_TAG: '1.0.0' }],
     ['is for another input', { 'terragrunt.hcl': `${UNIT}inputs = { key = get_env("KEY", "") }` }, { KEY: SECRET }],
+    ['is a switch, as CI is', { 'terragrunt.hcl': `${UNIT}inputs = ${MERGED_IN_CI}` }, { IN_CI: 'true' }],
     ['sets another feature flag', FROM_FLAG, { TG_FEATURE: `key=${SECRET}` }],
     ['sets another variable', FROM_VARIABLE, { TF_CLI_ARGS: `-var password=${SECRET}` }],
   ])('but nothing fails for a value that %s', async (_, files, exported) => {
