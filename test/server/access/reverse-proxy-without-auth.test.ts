@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test } from 'vitest'
-import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { NO_UPSTREAM_ORIGIN } from '../in-house/in-house-fixture.ts'
 
@@ -9,7 +9,7 @@ const KEEP_ALIVE = { connection: 'keep-alive' }
 const REMOTE = { ...KEEP_ALIVE, 'x-forwarded-for': '192.0.2.1' }
 
 let origin: TestOrigin
-let mirror: TestMirror
+let mirror: InProcessTestMirror
 
 beforeAll(async () => {
   origin = await startOrigin()
