@@ -44,6 +44,11 @@ export const BREAKING_CHANGES: readonly BreakingChange[] = [
     reason: 'A registry on the Internet cannot make the mirror fetch private repositories.',
   },
   {
+    script: 'reverse-proxy',
+    difference: /X-Forwarded-For: 192\.0\.2\.1': exit code 0 → 22$/,
+    reason: 'A reverse proxy does not open private items to its network by accident.',
+  },
+  {
     script: 'http-api',
     difference: /^api warm -d \.terraform\.lock\.hcl .* no longer prints "code":"CONFIGURATION_FILE_INVALID"$/,
     reason: 'The error code blames the request, not a lock file that the mirror never got.',
