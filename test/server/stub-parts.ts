@@ -53,7 +53,7 @@ export const STUB_PIN_SET_PARTS = {
   replica: undefined,
   repositories: undefined,
   seedArchives: undefined,
-  clientView: () => undefined,
+  isBanned: () => false,
 }
 
 export const STUB_WARMER_PARTS = {
