@@ -129,7 +129,10 @@ describe('files that roots share', () => {
   })
 })
 
-/** Returns a function that counts the objects whose `method` was called, and that are still in memory. */
+/**
+ * Returns a function that counts the objects whose `method` was called, and that are still in memory. Poll it, because
+ * an unreachable object can survive one collection.
+ */
 function watchSurvivors<T extends object>(prototype: T, method: keyof T): () => Promise<number> {
   const original = prototype[method] as (...args: unknown[]) => unknown
   const seen: WeakRef<object>[] = []
@@ -152,7 +155,7 @@ describe('a unit that has been read', () => {
     const tree = createTestSourceTree({ ...units(LOCAL_UNIT), 'module/main.tf': 'provider "aws" {}' })
     const countTrees = watchSurvivors(SourceTree.prototype, 'memoize')
     await scan(tree, 'a')
-    expect(await countTrees()).toBe(1)
+    await expect.poll(countTrees).toBe(1)
     expect(tree.describe('a')).toBe('a')
   })
 
@@ -164,10 +167,10 @@ describe('a unit that has been read', () => {
     })
     const countLocals = watchSurvivors(SparseHclObject.prototype, 'get')
     const reading = await scan(tree, 'a')
-    expect(await countLocals()).toBe(0)
+    await expect.poll(countLocals).toBe(0)
     const module = createTestSourceTree({ 'main.tf': call('var.provider') })
     await reading.requirements.calls[0]?.follow({ tree: module, path: '' }, reading)
-    expect(await countLocals()).toBe(0)
+    await expect.poll(countLocals).toBe(0)
     expect(listRemoteModuleCalls(reading.requirements)).toContain('a/b/c 2')
   })
 })
