@@ -5,6 +5,7 @@ import { getErrnoCode } from '../../base/files/storage-error.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { findMirrorConfigFile, hasMirrorSettings } from '../../config/config-file.ts'
+import { PARTIAL_READS } from '../../config/partial-reads.ts'
 import type { Config } from '../../config/schema.ts'
 import { ADMIN_URL_VARIABLE, type AdminServerAddress, parseAdminServerAddress } from './server-address.ts'
 
@@ -27,7 +28,7 @@ export async function findEnvironmentAdminAddress(options: ConfigCliOptions): Pr
 /** Says why the user may mean a mirror on this machine. Undefined if nothing suggests that. */
 async function describeLocalMirror(options: ConfigCliOptions): Promise<string | undefined> {
   if (options.set.length > 0) return '--set describes a mirror on this machine'
-  const only = ['dataDir', 'stateDir'] as const
+  const only = PARTIAL_READS.directories
   const config = await loadConfigFromOptions(options, { only }).catch((error: unknown) => {
     if (!isMirrorError(error)) throw error
   })

@@ -7,6 +7,7 @@ import { cliUsageError } from '../../command-line/command-error.ts'
 import { addConfigCliOptions, type ConfigCliOptions, loadConfigFromOptions } from '../../command-line/config-options.ts'
 import { printNotice, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
+import { PARTIAL_READS } from '../../config/partial-reads.ts'
 import { AdminClient } from './client.ts'
 import { findEnvironmentAdminAddress } from './environment-address.ts'
 import { ADMIN_API_RELATIVE_PATH } from './errors.ts'
@@ -83,7 +84,7 @@ export async function createAdminClient(
     )
   }
   const hasToken = Boolean(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE])
-  const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
+  const only = PARTIAL_READS.adminApi
   const skipsFile = given?.isFromEnvironment === true
   const config = await loadConfigFromOptions(options, { only, skipsFile }).catch((error: unknown) => {
     // A file that happens to be here may belong to another program. It is needed only for the address or the token.
