@@ -195,6 +195,7 @@ verification:
       #claims: { repository_owner_id: "1234567" } # all must match
       #policy: payments # as for a token
       #leeway: 60s # how long a token is still accepted after it has expired
+      #admin: { role: warm, pins: ["github-{repository_id}"] } # each repository can warm its own pin set; default: none
     #- name: staff # people who run "terramirror login"
       #issuer: https://sso.example.com # your OIDC provider
       #audience: terramirror # the client ID, so that ID tokens are accepted

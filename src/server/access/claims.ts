@@ -28,12 +28,12 @@ export function matchClaims(identity: OidcIdentityConfig, claims: JWTPayload, is
   return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
 }
 
-/** A claim as JSON, with a note if it is too long to show. Undefined for a missing claim. */
-function quoteClaim(claim: unknown): string | undefined {
+/** A claim as printable JSON, with a note if it is too long to show. Undefined for a missing claim. */
+export function quoteClaim(claim: unknown): string | undefined {
   const json: string | undefined = JSON.stringify(claim)
-  return json === undefined || json.length <= MAX_NAME_LENGTH
-    ? json
-    : `${json.slice(0, MAX_NAME_LENGTH)}... (truncated)`
+  if (json === undefined) return undefined
+  const shown = toPrintableName(json).replaceAll(/[\p{Zl}\p{Zp}]/gu, '?')
+  return json.length <= MAX_NAME_LENGTH ? shown : `${shown}... (truncated)`
 }
 
 /** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. */

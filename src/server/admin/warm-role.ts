@@ -29,9 +29,11 @@ export function findWarmLimits(operator: AdminOperator): LimitedWarmCaller | und
 }
 
 /** Undefined for a role that sees all jobs. */
-export function findJobOwner({ role, name, oidc }: AdminOperator): JobOwner | undefined {
+export function findJobOwner({ role, name, oidc, pinClaims }: AdminOperator): JobOwner | undefined {
   if (role !== 'warm') return undefined
-  return oidc ?? { token: name }
+  if (oidc === undefined) return { token: name }
+  // An issuer can give several projects the same `sub`.
+  return { ...oidc, ...(pinClaims && { claims: pinClaims }) }
 }
 
 /**
@@ -54,7 +56,10 @@ export function mayUsePinSet({ role, pins = [] }: AdminOperator, name: string): 
 /** @throws MirrorError `ROLE_INSUFFICIENT`, whether or not the set exists */
 export function assertMayUsePinSet(operator: AdminOperator, name: string): void {
   if (mayUsePinSet(operator, name)) return
-  throw deniedError(operator, `may use only the pin sets ${operator.pins?.join(', ')}, not ${name}`)
+  const { pins = [], pinProblems = [] } = operator
+  const problem =
+    pins.length > 0 ? `may use only the pin sets ${pins.join(', ')}, not ${name}` : `may not use the pin set ${name}`
+  throw deniedError(operator, [problem, ...pinProblems].join('; '))
 }
 
 /**

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { type InProcessTestMirror, prepareMirrorDirectory, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
@@ -23,6 +23,7 @@ const callerWith = (token: string) => createCaller(() => mirror, token)
 const operator = callerWith(getTestToken('main'))
 const red = callerWith(getTestToken('red'))
 const blue = callerWith(getTestToken('blue'))
+const asProject = (project: unknown) => callerWith(issuer.jwt({ project }))
 const RED_WIDGET = { providers: ['red/widget@1.0.0'] }
 const gitSource = (path: string) => `git::https://${HOST}/git/${path}`
 const callOf = (source: string) => `module "a" {\n  source = "${source}"\n}\n`
@@ -38,6 +39,11 @@ function configWith(more: Parameters<typeof warmRoleConfig>[0] = {}) {
 async function reload(more: Parameters<typeof configWith>[0]): Promise<void> {
   hasReloaded = true
   await mirror.reload(configWith(more))
+}
+
+/** The settings for one identity that all projects match. */
+function withProjects(pins = ['ci-{project}', 'ci-{project}.*']) {
+  return { auth: { identities: [createIdentityConfig(origin, { admin: { role: 'warm', pins } })] } }
 }
 
 function runAs(token: string, ...args: string[]) {
@@ -85,6 +91,19 @@ test('the commands of a pipeline work with the role, and print no denial', async
   expect(await run('pin', 'show', 'red-code')).toContain('red/net/aws 1.1.0')
   await run('pin', 'delete', 'red-copy')
   expect(mirror.logText).not.toContain('ROLE_INSUFFICIENT')
+})
+
+test("commands on the server find the mirror by its configuration, in which the role's tokens have policies", async () => {
+  const port = new URL(mirror.adminUrl).port
+  const connection = ['--config', join(mirror.directory, 'config.yaml'), '--set', `admin.listen.port=${port}`]
+  for (const args of [
+    ['list'],
+    ['warm', 'red/widget@1.0.0'],
+    ['export', join(mirror.directory, 'red.tar'), 'red/widget'],
+  ]) {
+    const { code, stdout, stderr } = await runCommand([...args, ...connection])
+    expect(code, stdout + stderr).toBe(0)
+  }
 })
 
 test('the role cannot read the metrics', async () => {
@@ -178,6 +197,76 @@ describe('jobs', () => {
     expect(await as('red', 'one').listJobIds()).toEqual([job.id])
     for (const other of [as('red', 'two'), as('twin', 'one'), red])
       expect(await other.listJobIds()).not.toContain(job.id)
+  })
+})
+
+describe('an identity whose pins have a claim', () => {
+  beforeEach(() => reload(withProjects()))
+
+  test('each project warms, lists and deletes only its own sets', async () => {
+    const sets = [
+      ['pay', 'ci-pay'],
+      ['pay', 'ci-pay.live'],
+      ['pay-ments', 'ci-pay-ments'],
+      [4711, 'ci-4711'],
+      ['x'.repeat(97), `ci-${'x'.repeat(97)}`],
+    ] as const
+    for (const [project, pin] of sets)
+      expect(await asProject(project).warm({ ...RED_WIDGET, pin })).toMatchObject({ pin: { name: pin } })
+    const pay = asProject('pay')
+    expect((await pay.send('GET /pins')).json.items).toMatchObject([{ name: 'ci-pay' }, { name: 'ci-pay.live' }])
+    const [id] = await pay.listJobIds()
+    const responses = [
+      await pay.send('GET /pins/ci-pay-ments'),
+      await pay.send('DELETE /pins/ci-pay-ments'),
+      await pay.send('PUT /pins/ci-pay-ments', { jobs: [id] }),
+      await pay.send('POST /warm', { ...RED_WIDGET, pin: 'ci-pay-ments' }),
+    ]
+    const error = expect.stringContaining('may use only the pin sets ci-pay, ci-pay.*, not ci-pay-ments')
+    for (const response of responses) expect(response).toMatchObject({ status: 403, json: { error } })
+    for (const [project, pin] of sets) expect((await asProject(project).send(`DELETE /pins/${pin}`)).status).toBe(204)
+  })
+
+  test.each([
+    [undefined, 'ci-undefined', 'the JWT has no claim "project"'],
+    [null, 'ci-null', 'but is null'],
+    [true, 'ci-true', 'but is true'],
+    [1.5, 'ci-1.5', 'but is 1.5'],
+    [2 ** 53, `ci-${2 ** 53}`, 'too large a number'],
+    ['', 'ci-.live', 'but is ""'],
+    ['Pay', 'ci-pay', 'but is "Pay"'],
+    ['pay/ments', 'ci-pay-ments', 'but is "pay/ments"'],
+    ['pay.live', 'ci-pay.live', 'but is "pay.live"'],
+    ['*', 'ci-pay', 'but is "*"'],
+    [['pay'], 'ci-pay', 'but is ["pay"]'],
+    ['pay\n', 'ci-pay', 'but is "pay\\n"'],
+    ['"\u001b[2J\u009b\u202e\u2028', 'ci-pay', 'but is "\\"\\u001b[2J???"'],
+    ['x'.repeat(98), `ci-${'x'.repeat(97)}`, 'longer than 100 characters'],
+  ])('the value %j cannot use %s, and the 403 says why', async (project, name, reason) => {
+    const { status, json } = await asProject(project).send(`DELETE /pins/${name}`)
+    expect(status).toBe(403)
+    expect(json.error).toContain(`may not use the pin set ${name}; no set matches ci-{project} or ci-{project}.*, `)
+    expect(json.error).toContain(reason)
+  })
+
+  test('a nested claim counts, and a missing claim costs only its own entry', async () => {
+    await reload(withProjects(['ci-{project}', 'pod-{kubernetes.io.namespace}']))
+    const pod = callerWith(issuer.jwt({ 'kubernetes.io': { namespace: 'shop' } }))
+    expect(await pod.warm({ ...RED_WIDGET, pin: 'pod-shop' })).toMatchObject({ pin: { name: 'pod-shop' } })
+    expect((await pod.send('GET /pins/ci-shop')).json.error).toContain(
+      'only the pin sets pod-shop, not ci-shop; no set matches ci-{project}, because the JWT has no claim',
+    )
+  })
+
+  test.each([
+    ['one', 'two'],
+    ['One', 'Two'],
+  ])('the projects %s and %s do not share jobs, even with the same sub', async (one, two) => {
+    const { id } = await asProject(one).warm(RED_WIDGET)
+    expect(await asProject(one).listJobIds()).toEqual([id])
+    expect(await asProject(two).listJobIds()).toEqual([])
+    for (const line of [`GET /jobs/${id}`, `GET /jobs/${id}/events`, `DELETE /jobs/${id}`])
+      expect((await asProject(two).send(line)).status).toBe(404)
   })
 })
 
@@ -373,12 +462,12 @@ describe.runIf(findGitHttpBackend())('git repositories', () => {
 
 describe('a job that outlives its configuration', () => {
   /** Starts a job that waits at a module until `proceed` is called. That module calls `source`. */
-  async function startWaitingJob(name: string, source: string, first = `red/${name}/aws`) {
+  async function startWaitingJob(name: string, source: string, first = `red/${name}/aws`, caller = red) {
     publishModuleFiles(origin, `red/${name}/aws`, '1.0.0', { 'main.tf': callOf(`${HOST}/${source}`) })
     const gate = Promise.withResolvers<void>()
     const fault = origin.fault({ module: `red/${name}/aws` }, { until: gate.promise })
     const body = { modules: [first], pin: `red-${name}`, wait: false }
-    const { id } = (await red.send('POST /warm', body)).json
+    const { id } = (await caller.send('POST /warm', body)).json
     await origin.until(() => fault.hitCount > 0)
     return { id, proceed: gate.resolve }
   }
@@ -426,6 +515,24 @@ describe('a job that outlives its configuration', () => {
     await reload({ tokens: { red: entry } }).finally(proceed)
     expect(await operator.awaitJob(id)).toMatchObject({ state: 'failed', reason: expect.stringContaining(name) })
     expect((await operator.send(`GET /pins/red-${name}`)).status).toBe(404)
+  })
+
+  test('after a restart, it still pins the set that its claim names', async () => {
+    const settings = withProjects(['red-{project}'])
+    await reload(settings)
+    const { id, proceed } = await startWaitingJob('claimed', 'red/net/aws', undefined, asProject('claimed'))
+    await restartWith(configWith(settings), proceed)
+    expect(await asProject('claimed').awaitJob(id)).toMatchObject({ succeeded: true })
+    expect((await operator.send('GET /pins/red-claimed')).status).toBe(200)
+  })
+
+  test('after a reload that names its set by another claim, it fails and pins nothing', async () => {
+    await reload(withProjects(['red-{project}']))
+    const { id, proceed } = await startWaitingJob('renamed', 'red/net/aws', undefined, asProject('renamed'))
+    await reload(withProjects(['red-{project_id}'])).finally(proceed)
+    const reason = expect.stringContaining('no longer has the pin set red-renamed')
+    expect(await operator.awaitJob(id)).toMatchObject({ state: 'failed', reason })
+    expect((await operator.send('GET /pins/red-renamed')).status).toBe(404)
   })
 
   test('after a reload, it obeys the new rules', async () => {

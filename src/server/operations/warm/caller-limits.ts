@@ -14,7 +14,7 @@ type PolicyView = CallerAccessView & { readonly filter?: PolicyFilter }
 
 /** Both functions read the current configuration. */
 export interface WarmCallerLimitsParts {
-  /** Undefined if the token or identity does not have the role `warm`. */
+  /** Undefined if the token or identity does not have the role `warm`. `pins` has the owner's claims filled in. */
   readonly findWarmRole: (
     owner: JobOwner,
   ) => { readonly pins: readonly string[]; readonly policy: string | undefined } | undefined
