@@ -1,4 +1,4 @@
-import { cp, mkdir, readFile, symlink } from 'node:fs/promises'
+import { cp, mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -43,6 +43,7 @@ let origin: TestOrigin
 let directory: string
 let runner: FakeCiRunner
 let issuer: string
+let ref = 'refs/heads/main'
 let program: readonly [string, string]
 
 const server = (name: string) => SimulatedUserMachine.create(join(directory, name), TEST_AWS_ENV, program)
@@ -94,8 +95,9 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in th
     const repository = opened.use(await TestGitRepository.create())
     await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
     origin.serveGit('acme/net', { path: repository.path, login: 'x-access-token:github-secret' })
-    const claims = { repository_owner_id: '1234567', namespace_id: '1234567' }
-    const issueJwt = (aud: string) => key.jwt({ ...claims, iss: issuer, aud })
+    const github = { repository_owner_id: '1234567', repository_id: '74', event_name: 'push' }
+    const gitlab = { namespace_id: '1234567', project_id: '20' }
+    const issueJwt = (aud: string) => key.jwt({ ...github, ...gitlab, ref, ref_path: ref, iss: issuer, aud })
     runner = opened.use(await FakeCiRunner.start({ directory, issueJwt }))
   })
   afterAll(() => opened.disposeAsync())
@@ -230,6 +232,57 @@ describe.runIf(terraformAvailable() && findGitHttpBackend())('the commands in th
     const [check = ''] = readDocsCodeBlocks('ci.md', 'sh')
     const commands = ['rm -r .terraform', ...script, check.replace(' --check', ''), check].join('\n')
     expect(await jobs.run(commands, ofGitlab.env)).toContain(INITIALIZED)
+  })
+
+  test('the GitHub and GitLab jobs of the CI guide warm their own pin sets, and only on the default branch', {
+    timeout: TIMEOUT_MS,
+  }, async () => {
+    const [port, adminPort] = await freePorts(2)
+    const here = (text: string) =>
+      parse(
+        text.replaceAll(
+          /mirror\.example\.com:(844[34])/g,
+          (_, old) => `localhost:${old === '8443' ? port : adminPort}`,
+        ),
+      )
+    const [readers] = readDocsCodeBlocks('ci.md', 'yaml', '1.').map(here)
+    const [warmers, github, gitlab] = readDocsCodeBlocks('ci.md', 'yaml', 'Warm').map(here)
+    const keys = join(directory, 'warm-keys.json')
+    await writeFile(keys, JSON.stringify(key.keySet))
+    const identities = [...warmers.auth.identities, ...readers.auth.identities].map((each) => ({ ...each, keys }))
+    const config = { auth: { identities }, listen: { port }, admin: { listen: { port: adminPort } } }
+    await using mirror = await spawnMirror({ origin, config, program })
+
+    /** Runs a job on another branch, and then on the default branch. */
+    const expectWarm = async (set: string, commands: string[], getEnv: () => Promise<Record<string, string>>) => {
+      const job = await client(set)
+      await keepInstallsIn(job)
+      await job.write('ci/ca.pem', mirror.caPem)
+      await job.write('main.tf', PROVIDER)
+      ref = 'refs/heads/feature'
+      expect(await job.run(`${commands.join('\n')} || true`, await getEnv())).toContain('has no admin role')
+      ref = 'refs/heads/main'
+      expect(await job.run(commands.join('\n'), await getEnv())).toContain(`pinned as ${set}: `)
+    }
+
+    const { env, steps } = github.jobs.warm
+    const [, setUp, warm] = steps
+    issuer = identities[0].issuer
+    const inputs = Object.entries(setUp.with).map(([name, value]) => [`INPUT_${name.toUpperCase()}`, value])
+    const action = [`'${process.execPath}' '${ACTION}'`, 'PATH=$(head -1 path):$PATH', 'export $(cat env)']
+    await expectWarm('github-74', ['export RUNNER_TEMP=$HOME', ...action, warm.run], async () => ({
+      ...(await runner.prepare('github', stringify({ jobs: { init: github.jobs.warm } }))).env,
+      ...{ GITHUB_PATH: 'path', GITHUB_ENV: 'env', GITHUB_OUTPUT: 'output', GITHUB_REPOSITORY_ID: '74' },
+      ...Object.fromEntries(inputs),
+      ...env,
+    }))
+
+    issuer = identities[1].issuer
+    await expectWarm('gitlab-20', gitlab.warm.script, async () => ({
+      ...(await runner.prepare('gitlab', stringify({ init: gitlab.warm }))).env,
+      ...gitlab.warm.variables,
+      CI_PROJECT_ID: '20',
+    }))
   })
 
   test('the high availability guide sets up two replicas that share a bucket', { timeout: TIMEOUT_MS }, async () => {
