@@ -70,6 +70,7 @@ function formatTarget(line: AuditLogLine): string {
     part && 'continued',
     kept && `kept by a pin: ${listFirst(kept, 3)}`,
     Array.isArray(options.accepted) && `accepted: ${listFirst(options.accepted, 3)}`,
+    Array.isArray(options.allowMissing) && `allowed to be missing: ${listFirst(options.allowMissing, 3)}`,
     unchanged && 'nothing changed',
     failures && `${failures} failed`,
     sha256 && `SHA-256 ${sha256}`,

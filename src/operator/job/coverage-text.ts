@@ -6,6 +6,7 @@ import { formatSameCause, groupByCause, limitCauses } from './failure-cause.ts'
 /** Longer lists scroll the summary away. */
 const MAX_ROOTS = 30
 const MAX_NOTED = 3
+const MAX_PATTERNS = 20
 
 const ITEM_NAME = /^\w\S*\/\S+\//
 
@@ -68,13 +69,23 @@ function formatGaps(
   const groups = repeatsCauses ? listed.map((gap) => [gap] as const) : groupByCause(listed)
   const shown = fullListCommand === undefined ? groups : limitCauses(groups)
   return [
-    ...shown.flatMap(([{ file, line, reason, remedy }, ...others]) => [
-      `  ${formatLocation(file, line)}${reason}`,
-      `    ${remedy}`,
+    ...shown.flatMap(([first, ...others]) => [
+      `  ${formatLocation(first.file, first.line)}${first.reason}`,
+      `    ${first.remedy}`,
       ...formatSameCause(others.map(nameGap), fullListCommand),
+      ...formatAllowMissing([first, ...others]),
     ]),
     ...formatRest(count - shown.flat().length, fullListCommand),
   ]
+}
+
+/** The options that accept the entries of one cause. They end the line, so that they are easy to copy. */
+function formatAllowMissing(entries: readonly UncoveredDependency[]): string[] {
+  const patterns = [...new Set(entries.flatMap(({ allowMissing }) => allowMissing ?? []))]
+  if (patterns.length === 0) return []
+  const options = patterns.slice(0, MAX_PATTERNS).map((pattern) => `--allow-missing ${shellQuote(pattern)}`)
+  const subject = patterns.length > MAX_PATTERNS ? `the first ${MAX_PATTERNS} (or use * for any text)` : 'this'
+  return [`    To accept ${subject}, add ${options.join(' ')}`]
 }
 
 /** Where a gap is, and the item that its reason begins with. */

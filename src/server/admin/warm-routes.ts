@@ -83,10 +83,10 @@ export function createWarmRoutes(parts: WarmRouteParts): OpenAPIHono<AdminHonoEn
     const limitedTo = findWarmLimits(operator)
     const request = { ...posted, ...(limitedTo && { limitedTo }) }
     const { change } = context.var
-    const { pin, strict, dryRun, platforms, followModules } = request
+    const { pin, strict, dryRun, platforms, followModules, allowMissing } = request
     const named = describeWarm(request)
     if (dryRun) change.discard()
-    await change.begin(named ?? 'nothing', { pin, strict, platforms, followModules })
+    await change.begin(named ?? 'nothing', { pin, strict, platforms, followModules, allowMissing })
     if (pin !== undefined) assertMayUsePinSet(operator, pin)
     const isEmpty = named === undefined
     if (isEmpty && (wait || pin !== undefined)) throw createInvalidRequestError([NOTHING_TO_WARM])

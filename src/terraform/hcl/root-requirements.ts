@@ -32,6 +32,29 @@ async function scanByFileKinds(directory: SourceDirectory, scan: RequirementScan
   await scanTerragruntUnit(directory, scan)
 }
 
+/**
+ * The directories that another root calls, and that are roots only because they have a lock file. Clients ignore the
+ * lock file of a called module, so it is usually left over from one `init` long ago.
+ */
+export async function findCalledDirsWithLockFile(
+  tree: SourceDirectory['tree'],
+  roots: ReadonlyMap<string, RequirementScan>,
+): Promise<Set<string>> {
+  const listCalled = (callers: readonly [string, RequirementScan][]) =>
+    new Set(callers.flatMap(([root, { requirements }]) => [...requirements.called].filter((path) => path !== root)))
+  const candidates = new Set<string>()
+  for (const path of listCalled([...roots])) {
+    const scan = roots.get(path)
+    if (path === '' || scan === undefined || scan.requirements.roots.has(path)) continue
+    const kinds = new Set((await tree.files.list(path))?.map(getTerraformFileKind))
+    const isUnitOrStack = kinds.has('terragruntUnit') || kinds.has('terragruntStack') || kinds.has('stack')
+    if (kinds.has('lock') && !isUnitOrStack) candidates.add(path)
+  }
+  // Directories that only call each other stay roots.
+  const calledByOthers = listCalled([...roots].filter(([root]) => !candidates.has(root)))
+  return new Set([...candidates].filter((path) => calledByOthers.has(path)))
+}
+
 const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 }, output: { labels: 1 } }
 
 /**

@@ -13,7 +13,10 @@ import {
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
-import { findExactVersionInConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
+import {
+  findExactVersionInConstraint,
+  lowestPossibleVersion,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CallerPolicyFilter } from '../../mirror/view.ts'
 import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
 
@@ -36,9 +39,26 @@ export function findBannedName(filter: CallerPolicyFilter | undefined, name: str
   }
   const item = parseOrUndefined(() => parseFullItemAddress(source))
   if (item === undefined) return undefined
-  const version = findExactVersion(words.filter((word) => !PLATFORM_OR_DIRECTORY.test(word)).join(' '), item.kind)
+  const version = findExactVersion(joinConstraint(words), item.kind)
   if (!filter.isBanned({ ...item, version })) return undefined
   return version === undefined ? formatItemAddress(item) : formatItemName({ ...item, version })
+}
+
+/** Like `findBannedName`, but also returns a range if every version in it is banned. */
+export function findBannedNameOrRange(filter: CallerPolicyFilter | undefined, name: string): string | undefined {
+  const banned = findBannedName(filter, name)
+  if (banned !== undefined || filter === undefined) return banned
+  const [source = '', ...words] = name.split(' ')
+  const item = parseOrUndefined(() => parseFullItemAddress(source))
+  if (item === undefined || !filter.allowsAddress(item)) return undefined
+  const range = parseOrUndefined(() => parseVersionConstraintToWarm(joinConstraint(words), item.kind))
+  if (range === undefined || findExactVersionInConstraint(range.constraint) !== undefined) return undefined
+  const isSatisfiable = lowestPossibleVersion(range.constraint) !== undefined
+  return isSatisfiable && filter.narrowConstraint(item, range.constraint) === undefined ? name : undefined
+}
+
+function joinConstraint(words: readonly string[]): string {
+  return words.filter((word) => !PLATFORM_OR_DIRECTORY.test(word)).join(' ')
 }
 
 function findExactVersion(text: string, kind: ItemKind): Version | undefined {

@@ -5,14 +5,14 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseModuleSource, parseRegistrySource } from '../../../terraform/protocol/module-source.ts'
 import { parseRepositoryModuleCall } from '../../../terraform/protocol/repository-address.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
-import { createNotMirroredFailure, type JobItemFailure } from './outcomes.ts'
+import { createNotMirroredFailure, type JobItemFailure, toJobItemFailure } from './outcomes.ts'
 import type { ModuleToWarm, RepositoryToWarm } from './parsed-warm-request.ts'
 import { LATEST_STABLE_VERSION, parseVersionConstraintToWarm } from './requested-version.ts'
 
 const NOT_A_LITERAL: JobItemFailure = {
-  outcome: 'notPublished',
+  outcome: 'failed',
   reason: 'Terragrunt needs one exact version after ?version=, with %2B for a plus sign',
-  code: 'VERSION_NOT_FOUND',
+  code: 'CONSTRAINT_INVALID',
 }
 
 /**
@@ -41,7 +41,7 @@ export function resolveModuleCallTarget(
     return { ...module, wanted: { ...parseVersionConstraintToWarm(version, 'module'), literal: 'required' } }
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    return createNotMirroredFailure(error.message)
+    return error.is('CONSTRAINT_INVALID') ? toJobItemFailure(error) : createNotMirroredFailure(error.message)
   }
 }
 
