@@ -57,6 +57,7 @@ export const STUB_PIN_SET_PARTS = {
 }
 
 export const STUB_WARMER_PARTS = {
+  warmBans: { findBanned: () => undefined, isSealed: false },
   repositories: undefined,
   parentUse: undefined,
   eviction: undefined,

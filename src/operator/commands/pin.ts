@@ -93,6 +93,7 @@ function defineShow(command: Command): void {
       ['includes', describe(set)],
       ['incomplete', set.incomplete],
       ['failed job', set.failedJob],
+      ['held back', listHeldBack(set)],
       ['dropped', set.dropped],
       ['items', set.items],
       ['git refs', set.refs?.map(({ repository, ref, commit }) => `${repository} ${ref} ${commit}`)],
@@ -129,6 +130,13 @@ function defineDelete(command: Command): void {
     if (options.json) return printJson({ deleted: name })
     printNotice(`${name} is deleted; its items may be evicted now`)
   })
+}
+
+/** The items that only failed warms have added, and that a strict export leaves out. */
+function listHeldBack({ items, withoutFailedWarms }: PinSet): string[] | undefined {
+  const exported = new Set(withoutFailedWarms?.items ?? items)
+  const held = items.filter((item) => !exported.has(item))
+  return held.length === 0 ? undefined : held
 }
 
 function describe(set: PinSet): string {

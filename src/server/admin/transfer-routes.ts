@@ -42,7 +42,7 @@ const exporting = defineAdminRoute({
   operationId: 'export',
   summary: 'Exports cached and in-house items, with their checksums and signatures, as a tar for another mirror.',
   description:
-    'Unless `strict` is false, an export that is empty or has a gap fails with `EXPORT_INCOMPLETE` (422), and `problems` has the causes.',
+    'Unless `strict` is false, an export that is empty, has a gap or has an incomplete pin set fails with `EXPORT_INCOMPLETE` (422), and `problems` has the causes.',
   tags,
   request: { query: ExportQuery },
   responses: {
@@ -105,11 +105,18 @@ export function createExportImportRoutes(
   const routes = createEmptyAdminRouter()
   const sendExport = async (
     context: Context<AdminHonoEnv>,
-    { since, strict, pins, ...filters }: z.output<typeof ExportQuery> & Pick<ExportSelection, 'after'>,
+    {
+      since,
+      strict,
+      allowIncompleteSets,
+      pins,
+      ...filters
+    }: z.output<typeof ExportQuery> & Pick<ExportSelection, 'after'>,
   ) => {
     const { raw } = context.req
     const { change } = context.var
-    const selection = { ...filters, pins: typeof pins === 'string' ? [pins] : pins }
+    const allowsIncompleteSets = allowIncompleteSets === 'true'
+    const selection = { ...filters, strict: strict === 'true', pins: typeof pins === 'string' ? [pins] : pins }
     const { layout, after } = selection
     // The command always sends a scope, which means nothing at a single mirror.
     const scope = parts.replica === undefined ? undefined : selection.scope
@@ -122,6 +129,7 @@ export function createExportImportRoutes(
       layout,
       after: after && true,
       strict: strict === 'false' ? false : undefined,
+      allowIncompleteSets: allowsIncompleteSets || undefined,
     })
     const prepared = await parts.export.prepare(
       { ...selection, since: since === undefined ? undefined : Date.parse(since) },
@@ -131,7 +139,7 @@ export function createExportImportRoutes(
     if (/[@?]/.test(selection.prefix)) url.searchParams.set('prefix', prefix)
     if (scope === undefined && selection.scope !== undefined) url.searchParams.delete('scope')
     change.target = `${pluralize(prepared.items, 'item')}${url.search.replace('?', TARGET_WORDS.query)}`
-    const failure = strict === 'true' ? findExportFailure(prepared, selection) : undefined
+    const failure = selection.strict ? findExportFailure(prepared, selection, { allowsIncompleteSets }) : undefined
     if (failure !== undefined) throw failure
     change.note('exported', prepared.names)
     // The client may have left before the stream started, or may stop reading it.

@@ -83,7 +83,7 @@ test('an export fails for the gaps that a mirror only reports in a header, unles
   await using directory = await createTempDirectory()
   api.route('GET export', () => ({ body: TAR, headers: { 'terramirror-items': '1', 'terramirror-gaps': '2' } }))
   const command = ['export', `${directory.path}/mirror.tar`, '--quiet', ...api.options]
-  expect(await runCommand(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('has 2 gaps') })
+  expect(await runCommand(command)).toMatchObject({ code: 1, stderr: expect.stringContaining('has 2 problems') })
   expect(await readdir(directory.path)).toEqual([])
   expect(await runCommand([...command, '--no-strict'])).toMatchObject({ code: 0 })
 })

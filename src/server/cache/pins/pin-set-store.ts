@@ -9,10 +9,10 @@ import type { RecordStore } from '../../store/record-store.ts'
 import { getCoveringPinKeys, toPinKey } from './pinned-item.ts'
 import {
   createPinSetRecord,
+  listRefsOfSets,
   PinSetRecord,
   type PinSetUpdateFunction,
   type StoredWarmedGitRef,
-  sortWarmedGitRefsOldestFirst,
 } from './pinned-set.ts'
 
 const RECHECK_MS = 60_000
@@ -164,8 +164,17 @@ export class PinSetStore {
 
   /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
   refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): StoredWarmedGitRef[] {
-    const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
-    return sortWarmedGitRefsOldestFirst(refs.filter((each) => each.repository === repository))
+    return listRefsOfSets(
+      repository,
+      sets.map((name) => this.get(name)),
+    )
+  }
+
+  /** The commits of a repository that an export of any set may need. */
+  commitsOf(repository: string): string[] {
+    const sets = this.setsOf(repository).map((name) => this.get(name))
+    const exportable = sets.flatMap((set) => [set, set?.withoutFailedWarms])
+    return listRefsOfSets(repository, exportable).map(({ commit }) => commit)
   }
 
   async #load(name: string): Promise<void> {

@@ -44,6 +44,11 @@ export function toPinKey(item: string): string {
   return hasGitSourcePrefix(item) ? item.toLowerCase() : item
 }
 
+/** The key of an item's address, without its version and platform. */
+export function toPinAddressKey(item: string): string {
+  return toPinKey(item.split(' ', 1)[0] ?? '')
+}
+
 /** The keys of all pins that protect an item: its name and every shorter form. */
 export function getCoveringPinKeys(item: string): string[] {
   const parts = toPinKey(item).split(' ')

@@ -1,11 +1,11 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import { formatPinSets } from '../../cache/pins/pinned-set.ts'
 import { shortRefName } from '../kinds/repository/cached-refs.ts'
 import type { ExportContentParts } from './export-content.ts'
 import type { ItemSelection } from './item-selection.ts'
 import { isMovingRef, mayFollowBranch } from './moving-refs.ts'
-import { formatPinSets } from './pin-set-selection.ts'
 
 /** The response drops a warning that does not fit in its header, so no line may grow without a limit. */
 const MAX_SETS_IN_LINE = 10

@@ -1,4 +1,5 @@
 import type { ExportDependencyGap } from '../../../admin-api/transfer.ts'
+import { formatPinSets } from '../../cache/pins/pinned-set.ts'
 import type { CallerAccessView } from '../../mirror/view.ts'
 import type { WantedListTracker } from '../wanted/wanted.ts'
 import type { CachedRequirementsReaderParts } from './cached-requirements.ts'
@@ -24,10 +25,11 @@ export function buildExportImpactReport(
   { wanted, clientView, view }: ExportImpactReportParts,
 ): ExportImpactReport {
   const report: ExportImpactReport = { changes: [], gaps: [] }
-  for (const { kind, reason, missing } of findings) {
+  for (const { kind, reason, missing, sets = [] } of findings) {
     const line = missing && wanted.add(clientView() ?? view, { ...missing, caller, project: '' })
+    const owners = sets.length === 0 ? '' : ` (for ${formatPinSets([...new Set(sets)].sort())})`
     if (kind === 'notice') report.changes.push(reason)
-    else report.gaps.push({ reason, wanted: line })
+    else report.gaps.push({ reason: reason + owners, wanted: line })
   }
   return report
 }

@@ -46,7 +46,7 @@ export async function findBaselineGaps(
   const names = (await parts.listAvailable(signal)).map(({ name }) => name)
   const available = new SealedMirrorVersionIndex(names, parts.clientView())
   const earlier = new Map(baselines.map(({ address, choices }) => [address, new Map(choices)]))
-  const checker = new ExportDependencyGapChecker(parts, available, limit, earlier)
+  const checker = new ExportDependencyGapChecker(parts, available, limit, { earlier })
   const found = new Map<string, ExportImpactFinding>()
   const open: GapBaseline[] = []
   for (const baseline of new Map(baselines.map((each) => [JSON.stringify(each), each])).values()) {

@@ -1,5 +1,11 @@
 import { packTar, readTarEntries, type TarEntry, type TarInputFile } from '../../../base/files/tar.ts'
-import { type ExportEntry, invalidExportError, parseExportJson, unsupportedImportFileError } from '../export-entry.ts'
+import {
+  type ExportEntry,
+  invalidExportError,
+  MAX_EXPORT_RECORD_BYTES,
+  parseExportJson,
+  unsupportedImportFileError,
+} from '../export-entry.ts'
 import { DATA_FORMAT_VERSION } from './data-directory.ts'
 import { decompressExport } from './export-wrappers.ts'
 import { parseRecordFilePath, recordFilePath } from './record-path.ts'
@@ -15,8 +21,6 @@ const BLOB = /^blobs\/sha256\/(?<prefix>[0-9a-f]{2})\/(?<digest>\k<prefix>[0-9a-
 /** Blobs are read-only. */
 const BLOB_MODE = 0o444
 const RECORD_MODE = 0o644
-/** Ten times the size of a release with a thousand files. */
-const MAX_RECORD_BYTES = 4_000_000
 
 type Content = TarEntry['content']
 
@@ -101,7 +105,7 @@ async function toEntry({ name, size }: { name: string; size: number }, content: 
 }
 
 async function readText(name: string, size: number, content: Content): Promise<string> {
-  if (size > MAX_RECORD_BYTES) throw invalidExportError(`${name} is too large for a record`)
+  if (size > MAX_EXPORT_RECORD_BYTES) throw invalidExportError(`${name} is too large for a record`)
   return Buffer.concat(await Array.fromAsync(content)).toString('utf8')
 }
 

@@ -31,6 +31,7 @@ const VERBS: readonly (readonly [action: string, done: string, tried: string])[]
 const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
   accept: () => 'accepting changed files',
   after: () => 'without what an earlier export has',
+  allowIncompleteSets: () => 'without what failed warms have added',
   allowMissing: (patterns) => `allowing ${patterns} to be missing`,
   cause: (cause) => `at a ${cause}`,
   force: () => 'with force',

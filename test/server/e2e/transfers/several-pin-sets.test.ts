@@ -61,7 +61,7 @@ describe('sets that share a provider', () => {
     const stderr = await failToExport('--pins=team-*', '--pins=late-*')
     expect(stderr).toContain('absent 1.0.0 is left out: it is in the pin sets late-1, late-2, but not cached')
     expect(stderr).toMatch(/the pin set late-3 is incomplete, .* warm again with --pin late-3\n/)
-    expect(stderr).toContain('has 2 gaps')
+    expect(stderr).toContain('has 2 problems')
   })
 
   test('--since names only the changed sets whose earlier items it leaves out', async () => {

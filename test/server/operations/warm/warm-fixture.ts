@@ -205,7 +205,6 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   const moduleReader = createModuleReader(shutdown.signal, log)
   const calls = new ModuleCallsReader({ records, blobs, moduleReader, shutdown: shutdown.signal, now: Date.now, log })
   const warm = new CacheWarmer({
-    warmBans: { findBanned: () => undefined, isSealed: false },
     ...STUB_WARMER_PARTS,
     sources: single.sources,
     providers,
