@@ -5,9 +5,10 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect } from 'vitest'
 import { readPreviousExport } from '../../../../src/operator/transfer/previous-export.ts'
 import { gitClientEnv } from '../../../fixtures/git-client.ts'
-import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
+import { formatModuleCalls } from '../../../fixtures/module-client.ts'
 import type { CommandResult } from '../../../fixtures/run-command.ts'
 import { BASE_ENV } from '../../../programs.ts'
 
@@ -42,6 +43,25 @@ export class AirGapTestbed {
       await writeFile(join(directory, name), text)
     }
     return directory
+  }
+
+  /** Writes a root that has only this `main.tf`. */
+  writeRoot(...blocks: string[]): Promise<string> {
+    return this.write({ 'main.tf': blocks.join('\n') })
+  }
+
+  /** Publishes versions of `acme/NAME` for Linux and macOS. */
+  async publishProvider(name: string, ...versions: string[]): Promise<void> {
+    const platforms = ['linux_amd64', 'darwin_arm64']
+    for (const version of versions) await this.testbed.origin.publish({ provider: `acme/${name}`, version, platforms })
+  }
+
+  /** Publishes `acme/NAME/aws`, and returns the option with which `warm` names it. */
+  async publishModule(name: string, version: string, files: Record<string, string>): Promise<string> {
+    await this.testbed.publish(`${name}-${version}`, files)
+    const location = `${getGitItemName(`${name}-${version}`)}.git?ref=v1.0.0`
+    this.testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
+    return `--module=acme/${name}/aws@${version}`
   }
 
   /** Runs a command at the online mirror that must succeed, and returns all its output. */
@@ -94,4 +114,14 @@ export class AirGapTestbed {
 /** A configuration that requires the provider `acme/NAME`. */
 export function formatProviderRequirement(name: string, version = '>= 1.0.0'): string {
   return `terraform {\n  required_providers {\n    ${name} = { source = "${REGISTRY_HOST}/acme/${name}", version = "${version}" }\n  }\n}\n`
+}
+
+/** A call of the module `acme/NAME/aws`. */
+export function formatModuleCall(name: string, version: string, directory = ''): string {
+  return formatModuleCalls({ [name]: { source: `${REGISTRY_HOST}/acme/${name}/aws${directory}`, version } })
+}
+
+/** A call of the repository `acme/NAME`. `rest` has its directory and query. */
+export function formatGitCall(name: string, rest = ''): string {
+  return formatModuleCalls({ [name]: { source: `${getGitItemName(name)}.git${rest}` } })
 }
