@@ -45,6 +45,8 @@ export function describeWaysToSucceed(
   coverage: WarmCoverage | undefined,
 ): string[] {
   if (failure === undefined || failure === 'unfinished' || coverage === undefined) return []
+  const isOnlyOutage = failure === 'coverage' && coverage.uncheckedCount === coverage.notCoveredCount
+  if (isOnlyOutage) return ['All items are cached, so a pin set stays complete. Warm again after the outage.']
   const root = findRootToExclude(coverage)
   return [
     ...(root === undefined ? [] : [`To skip a root, exclude it, as in --exclude ${shellQuote(`./${root}`)}`]),

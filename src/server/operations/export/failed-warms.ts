@@ -46,7 +46,7 @@ export function describeHeldBackItems(selection: PinSetSelection, pins: PinSetLo
     const items = withoutFailedWarms && pins.get(name)?.items
     const held = items?.filter((item) => !selection.allows(item)) ?? []
     if (held.length === 0) return []
-    return `left out, because only a failed warm of the pin set ${name} has added it: ${listFirst(held, MAX_NAMED_ITEMS)}`
+    return `left out what only a failed warm of the pin set ${name} has added: ${listFirst(held, MAX_NAMED_ITEMS)}`
   })
 }
 

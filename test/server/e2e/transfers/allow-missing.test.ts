@@ -7,6 +7,7 @@ import { AirGapTestbed, formatGitCall, formatModuleCall, formatProviderRequireme
 
 const airGap = new AirGapTestbed()
 const ALLOW_ALL = '--allow-missing=*'
+const PLATFORMS = '--platform=linux_amd64,darwin_arm64'
 const PRESENT = formatProviderRequirement('present', '1.0.0')
 const call = (source: string, name = 'm') => formatModuleCalls({ [name]: { source } })
 const warm = (...args: string[]) => runAdminCommand(airGap.online, 'warm', ...args)
@@ -31,20 +32,22 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     ['a bucket', call('s3::https://s3.example.test/m.zip')],
     ['a source with a password', call('git::https://ci:hunter2/x@code.example.test/acme/m.git')],
     ['a git server that is not mirrored', call('git::https://code.example.test/acme/m.git//a?ref=v1')],
-    ['a registry that is not mirrored', call('other.example.test/acme/m/aws')],
+    ['a registry that is not mirrored', call('registry.unlisted.test/acme/m/aws')],
     ['a platform that is not published', formatProviderRequirement('mac')],
     ['a module that is not published', formatModuleCall('absent', '~> 1.0')],
     ['a tag that is not published', formatGitCall('repo', '?ref=v9.0.0')],
   ])('prints the option for %s, with which the warm, the transfer and the last check succeed', async (_, code) => {
     const pin = `set${++sets}`
-    const failed = await warm(await airGap.writeRoot(PRESENT, code), '--pin', pin)
+    const failed = await warm(await airGap.writeRoot(PRESENT, code), PLATFORMS, '--pin', pin)
     const options = listPrintedOptions(failed.stdout)
     expect({ code: failed.code, options }).toMatchObject({ code: 1, options: [expect.not.stringContaining('hunter2')] })
 
     const edited = await airGap.writeRoot('# moves the call', PRESENT, code)
-    expect(await airGap.run('warm', edited, '--pin', pin, ...options)).toContain('Its own dependencies are not warmed')
+    expect(await airGap.run('warm', edited, PLATFORMS, '--pin', pin, ...options)).toContain(
+      'Its own dependencies are not warmed',
+    )
     expect((await runAdminCommand(airGap.sealed, 'import', await airGap.export('--pins', pin))).code).toBe(0)
-    for (const mode of [[], ['--dry-run']]) expect((await check(edited, ...mode, ...options)).code).toBe(0)
+    for (const mode of [[], ['--dry-run']]) expect((await check(edited, PLATFORMS, ...mode, ...options)).code).toBe(0)
   })
 
   test('stays strict about what no pattern matches', async () => {
@@ -60,12 +63,12 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
   test('prints one line for each cause, which accepts all of its items', async () => {
     const sources = ['a', 'b', 'c', 'd', 'e'].flatMap((name) => [
       call(`s3::https://s3.example.test/${name}.zip`, `s3-${name}`),
-      call(`other.example.test/acme/${name}/aws`, `other-${name}`),
+      call(`registry.unlisted.test/acme/${name}/aws`, `other-${name}`),
     ])
     const root = await airGap.writeRoot(...sources)
     const { stdout } = await warm(root)
     expect(stdout.split('\n').filter((line) => line.includes('--allow-missing'))).toHaveLength(2)
-    expect(listPrintedOptions(stdout)).toContain('--allow-missing=other.example.test/*')
+    expect(listPrintedOptions(stdout), stdout).toContain('--allow-missing=registry.unlisted.test/*')
     expect((await warm(root, ...listPrintedOptions(stdout))).code).toBe(0)
   })
 

@@ -18,9 +18,10 @@ let teams = 0
 
 afterEach(() => airGap.testbed.origin.reset())
 
-async function warmAndFail(set: string, root: string): Promise<void> {
+async function warmAndFail(set: string, root: string): Promise<{ stdout: string }> {
   const { code, stdout } = await online('warm', root, '--pin', set)
   expect(code, stdout).toBe(1)
+  return { stdout }
 }
 
 /** `names` is undefined if no file was written. */
@@ -59,7 +60,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('an export with an incomplet
     expect({ code, names }).toEqual({ code: 1, names: [old] })
     expect(stderr).toContain(`the pin set ${name}-b is incomplete`)
     expect(stderr).toContain(lack)
-    expect(stderr).toMatch(new RegExp(`left out, .* ${name}-b .*${upgrade}`))
+    expect(stderr).toMatch(new RegExp(`left out .* ${name}-b .*${upgrade}`))
     expect(stderr.trimEnd().split('\n').at(-1)).toMatch(new RegExp(`${file} was written .* carried or deleted`))
   })
 
@@ -202,7 +203,9 @@ describe.skipIf(findGitHttpBackend() === undefined)(
       const root = await airGap.writeRoot(code)
       await airGap.pin(`outage-${kind}`, root)
       startOutage()
-      await warmAndFail(`outage-${kind}`, root)
+      const { stdout } = await warmAndFail(`outage-${kind}`, root)
+      expect(stdout).toContain('a pin set stays complete')
+      expect(stdout).not.toContain('--no-strict')
       endOutage()
       const stderr = expect.stringContaining(`outage-${kind} lacks nothing, but may be outdated`)
       expect(await tryExport(`--pins=outage-${kind}`)).toMatchObject({ code: 0, stderr })
