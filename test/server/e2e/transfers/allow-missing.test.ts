@@ -1,4 +1,5 @@
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
@@ -109,6 +110,19 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     expect(stdout).toContain('warm failed')
     expect(stdout).not.toContain('--allow-missing')
     expect(await airGap.run('pin', 'show', pin)).toContain('acme/present 1.0.0')
+  })
+
+  test("the API names each pattern, and accepts the patterns of a request's query and body together", async () => {
+    const [a, b] = ['a', 'b'].map((name) => `s3::https://s3.example.test/${name}.zip`) as [string, string]
+    const configuration = { 'main.tf': call(a, 'a') + call(b, 'b') }
+    const post = (query: string) =>
+      requestAdmin(airGap.online, `/warm?wait=true${query}`, {
+        method: 'POST',
+        body: { configuration, allowMissing: [a] },
+      })
+    expect(await post('')).toMatchObject({ status: 422, json: { coverage: { notCovered: [{ allowMissing: b }] } } })
+    expect((await post('&allowMissing=*/b.zip')).status).toBe(201)
+    expect((await post('&allowMissing=')).status).toBe(400)
   })
 
   test('records the patterns in the audit log, without secrets', async () => {

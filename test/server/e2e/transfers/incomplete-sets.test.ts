@@ -3,6 +3,7 @@ import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, describe, expect, test } from 'vitest'
 import { readPreviousExport } from '../../../../src/operator/transfer/previous-export.ts'
+import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
 import { formatModuleCalls } from '../../../fixtures/module-client.ts'
@@ -89,6 +90,17 @@ describe.skipIf(findGitHttpBackend() === undefined)('an export with an incomplet
     const directory = airGap.testbed.newPath()
     expect(await online('export', directory, pins, '--layout=mirror')).toMatchObject({ code: 1, stderr })
     expect(existsSync(directory)).toBe(false)
+  })
+
+  test('gets 422 from the API, unless the request allows incomplete sets', async () => {
+    const { name } = await breakUpgrade()
+    const path = `/export?pins=${name}-*`
+    expect(await requestAdmin(airGap.online, path)).toMatchObject({
+      status: 422,
+      json: { code: 'EXPORT_INCOMPLETE' },
+    })
+    expect((await requestAdmin(airGap.online, `${path}&allowIncompleteSets=true`)).status).toBe(200)
+    expect((await requestAdmin(airGap.online, `${path}&allowIncompleteSets=true&layout=mirror`)).status).toBe(422)
   })
 
   test('prints its result as JSON, and still exits with 1', async () => {
