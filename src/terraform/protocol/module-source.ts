@@ -93,7 +93,7 @@ export function parseRemoteModuleSource(text: string): RemoteModuleSource {
   const [withoutFragment = ''] = text.split('#', 1)
   const parts = splitModuleSource(withoutFragment)
   const url = parts.location.includes('://') ? URL.parse(parts.location) : null
-  if (url === null) throw rejectedModuleSourceError('', 'it is neither a URL nor a short form that clients support')
+  if (url === null) throw unrecognized(text)
   const scheme = parts.getter ?? url.protocol.slice(0, -1)
   if (scheme === 'git' && parts.getter === 'git') return gitSource(parts, url)
   if (scheme !== 'https' && scheme !== 'http') throw unsupported(scheme)
@@ -181,7 +181,7 @@ function parseRef(value: string): string | undefined {
   const ref = decode(value)?.replace(/\^(?:0|\{(?:commit)?\})$/, '')
   if (ref === '') return undefined
   if (ref === undefined || ref.length > 255 || INVALID_REF.test(ref))
-    throw rejectedModuleSourceError('git', 'its ref is not valid in git')
+    throw malformed('git', 'its ref is not valid in git')
   return /^[0-9a-f]{40}$/i.test(ref) ? ref.toLowerCase() : ref
 }
 
@@ -220,7 +220,7 @@ function parseChecksum(value: string, scheme: string): ModuleSourceChecksum {
   const checksum = parseSourceChecksum(decode(value) ?? '')
   if (checksum !== undefined) return checksum
   const forms = '`sha256:` and 64 hexadecimal digits, or `file:` and the URL of a checksum file'
-  throw rejectedModuleSourceError(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
+  throw malformed(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
 /** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
@@ -228,7 +228,7 @@ function parseSubdirectory(text: string, scheme: string): string {
   const parts = joinPosixPath('.', text)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
-  if (parts.includes('..')) throw rejectedModuleSourceError(scheme, 'its subdirectory is outside the package')
+  if (parts.includes('..')) throw malformed(scheme, 'its subdirectory is outside the package')
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
     throw rejectedModuleSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
@@ -247,6 +247,18 @@ export function escapeSubdirectory(subdirectory: string): string {
 
 function decode(value: string): string | undefined {
   return tryOrUndefined(() => decodeURIComponent(value))
+}
+
+/** Clients have more short forms than the mirror, but each has a getter, a host name or an absolute path. */
+function unrecognized(text: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
+  const reason = 'it is neither a URL nor a short form that clients support'
+  return /^[\w-]+(?:\/|$)/.test(text) ? malformed('', reason) : rejectedModuleSourceError('', reason)
+}
+
+/** For a source that clients reject too. */
+function malformed(scheme: string, reason: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
+  const { code, message, fields } = rejectedModuleSourceError(scheme, reason)
+  return new MirrorError(code, message, { ...fields, isMalformed: true })
 }
 
 function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {

@@ -52,9 +52,9 @@ export function describeHeldBackItems(selection: PinSetSelection, pins: PinSetLo
 
 function createView(set: PinSetRecord, filter: CallerPolicyFilter | undefined): PinSetView {
   const { withoutFailedWarms, lacking } = set
-  // The export accepts such a set as it is, because no client would get a banned item anyway.
-  const lacksOnlyBannedItems = lacking?.items.every((item) => findBannedName(filter, item) !== undefined)
-  if (withoutFailedWarms === undefined || lacksOnlyBannedItems) return { set }
+  // A warm does not count as failed if it lacks only banned items, even if their bans came later.
+  const wasBannedSince = lacking?.wereBanned === false && lacking.items.every((item) => findBannedName(filter, item))
+  if (withoutFailedWarms === undefined || wasBannedSince) return { set }
   const { items, refs, calls } = withoutFailedWarms
   return { set: { ...set, items, refs, calls }, keys: new Set(items.map(toPinKey)) }
 }

@@ -1,7 +1,11 @@
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
-import { findEquivalentVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  compareVersionPrecedence,
+  findEquivalentVersions,
+  type Version,
+} from '../../../terraform/protocol/versions/version.ts'
 import { toPinKey } from '../../cache/pins/pinned-item.ts'
 import type { PinnedCall, PinnedCallsByAddress } from '../kinds/exported-item.ts'
 import { parseVersionConstraintToWarm } from '../warm/requested-version.ts'
@@ -38,7 +42,8 @@ export function findAffectedCalls(
   }
   return calls
     .get(toPinKey(address))
-    ?.filter(({ set, exportedWith }) => (sets?.includes(set) ?? true) && !exportedWith.includes(to))
+    ?.filter(({ set }) => sets?.includes(set) ?? true)
+    .filter((call) => !call.isComplete || call.resolved !== to)
     .filter(getsChange)
 }
 
@@ -52,6 +57,22 @@ export function listVersionsOfCalls(
   return (
     constraints && new Set([...new Set(constraints)].flatMap((each) => resolveConstraint(address, each, available)))
   )
+}
+
+/** The module calls that get a higher version than their last warm got, and so run code that it has not read. */
+export function* listOutdatedModuleCalls(
+  calls: PinnedCallsByAddress,
+  available: SealedMirrorVersionIndex,
+): Generator<ResolvedVersionChange> {
+  for (const [address, all] of calls) {
+    if (hasGitSourcePrefix(address) || parseFullItemAddress(address).kind !== 'module') continue
+    for (const group of Map.groupBy(all, ({ version, resolved }) => `${resolved} ${version}`).values()) {
+      const [{ version, resolved }] = group as [PinnedCall]
+      const to = resolveConstraint(address, version, available).at(-1)
+      if (resolved === undefined || to === undefined || compareVersionPrecedence(resolved as Version, to) >= 0) continue
+      yield { address, from: [resolved], to, sets: group.map(({ set }) => set) }
+    }
+  }
 }
 
 /** The newest match, with all its builds, because clients differ in which build they take. */

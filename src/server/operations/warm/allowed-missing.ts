@@ -10,6 +10,7 @@ const MISSING_CODES: readonly string[] = [
 ]
 /** Follows a source whose start is hidden, and changes with every edit of that file. */
 const LOCATION_SUFFIX = / \([^(]*:\d+\)$/
+const REGISTRY_MODULE_VERSION = /^([^/ ]+(?:\/[^/ ]+){3}) \d\S*$/
 
 /** The patterns of `--allow-missing`, in which `*` matches any text. */
 export class AllowedMissingItems {
@@ -30,11 +31,13 @@ export function isMissingItemFailure({ code = '' }: JobItemResult): boolean {
   return MISSING_CODES.includes(code)
 }
 
-/** A pattern that matches the item. If its whole host is the cause, the pattern covers that host. */
+/** A pattern that matches the item. If its whole host or module is the cause, the pattern covers that. */
 export function suggestAllowMissingPattern(item: string, { code }: JobItemResult): string {
   const host = /^[^/:]+(?::\d+)?\//.exec(item)?.[0]
   if (code === 'ORIGIN_NOT_ALLOWED' && host !== undefined) return `${host}*`
-  return item.replace(LOCATION_SUFFIX, '').replaceAll('…', '*')
+  // A sealed mirror that has no version of the module names it by its constraint.
+  const module = code === 'MODULE_SOURCE_REFUSED' ? REGISTRY_MODULE_VERSION.exec(item)?.[1] : undefined
+  return module === undefined ? item.replace(LOCATION_SUFFIX, '').replaceAll('…', '*') : `${module} *`
 }
 
 /** Takes the first match of each literal, so it never backtracks. */

@@ -25,7 +25,9 @@ export function resolveModuleCallTarget(
 ): ModuleToWarm | RepositoryToWarm | JobItemFailure {
   try {
     // Only registry modules have versions. `gitlab.com/a/b/c` is one even without.
-    const mayBeGit = version === undefined && parseRegistrySource(source, registry) === undefined
+    const mayBeGit = parseRegistrySource(source, registry) === undefined
+    if (mayBeGit && version !== undefined)
+      return createInvalidSourceFailure('only a registry module can have a version')
     const repository = mayBeGit ? parseRepositoryToWarm(source) : undefined
     if (repository !== undefined) return repository
     const parsed = parseModuleSource(source, registry)
@@ -41,8 +43,14 @@ export function resolveModuleCallTarget(
     return { ...module, wanted: { ...parseVersionConstraintToWarm(version, 'module'), literal: 'required' } }
   } catch (error) {
     if (!isMirrorError(error)) throw error
-    return error.is('CONSTRAINT_INVALID') ? toJobItemFailure(error) : createNotMirroredFailure(error.message)
+    if (error.is('CONSTRAINT_INVALID')) return toJobItemFailure(error)
+    const isMalformed = error.is('MODULE_SOURCE_REFUSED') && error.fields.isMalformed
+    return isMalformed ? createInvalidSourceFailure(error.message) : createNotMirroredFailure(error.message)
   }
+}
+
+function createInvalidSourceFailure(reason: string): JobItemFailure {
+  return { outcome: 'failed', reason, code: 'INVALID_ADDRESS' }
 }
 
 /** The git repository that a source stands for, if it is one. */

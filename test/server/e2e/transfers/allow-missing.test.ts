@@ -27,6 +27,11 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     await airGap.publishProvider('present', '1.0.0')
     await airGap.testbed.origin.publish({ provider: 'acme/mac', version: '1.0.0', platforms: ['darwin_arm64'] })
     await airGap.testbed.publish('repo')
+    airGap.testbed.origin.publishModule({
+      module: 'acme/bucket/aws',
+      version: '1.0.0',
+      location: 's3::https://s3.example.test/m.zip',
+    })
   })
 
   test.each([
@@ -35,6 +40,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     ['a git server that is not mirrored', call('git::https://code.example.test/acme/m.git//a?ref=v1')],
     ['a registry that is not mirrored', call('registry.unlisted.test/acme/m/aws')],
     ['a platform that is not published', formatProviderRequirement('mac')],
+    ['a registry module in a bucket', formatModuleCall('bucket', '~> 1.0')],
     ['a module that is not published', formatModuleCall('absent', '~> 1.0')],
     ['a tag that is not published', formatGitCall('repo', '?ref=v9.0.0')],
   ])('prints the option for %s, with which the warm, the transfer and the last check succeed', async (_, code) => {
@@ -45,10 +51,20 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
 
     const edited = await airGap.writeRoot('# moves the call', PRESENT, code)
     expect(await airGap.run('warm', edited, PLATFORMS, '--pin', pin, ...options)).toContain(
-      'Its own dependencies are not warmed',
+      'its own dependencies are not warmed',
     )
     expect((await runAdminCommand(airGap.sealed, 'import', await airGap.export('--pins', pin))).code).toBe(0)
     for (const mode of [[], ['--dry-run']]) expect((await check(edited, PLATFORMS, ...mode, ...options)).code).toBe(0)
+  })
+
+  test('leaves the set complete even if nothing else is needed', async () => {
+    await airGap.pin('empty', await airGap.writeRoot(PRESENT))
+    const root = await airGap.writeRoot(call('s3::https://s3.example.test/m.zip'))
+    expect((await warm(root, '--pin=empty')).code).toBe(1)
+    await airGap.pin('empty', root, ALLOW_ALL)
+    const set = JSON.parse(await airGap.run('pin', 'show', 'empty', '--json'))
+    expect(set).toMatchObject({ items: [] })
+    expect(set).not.toHaveProperty('incomplete')
   })
 
   test('stays strict about what no pattern matches', async () => {
@@ -81,6 +97,14 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     [
       'an invalid version for Terragrunt',
       { 'terragrunt.hcl': `terraform {\n  source = "tfr://${REGISTRY_HOST}/acme/absent/aws?version=1.x"\n}\n` },
+      [],
+    ],
+    ['contradictory constraints', { 'main.tf': formatProviderRequirement('present', '1.0.0, 2.0.0') }, []],
+    ['a local path without ./', { 'main.tf': call('modules/vpc') }, []],
+    ['an invalid git ref', { 'main.tf': formatGitCall('repo', '?ref=a..b') }, []],
+    [
+      'a version for a bucket',
+      { 'main.tf': formatModuleCalls({ m: { source: 's3::https://s3.example.test/m.zip', version: '1.0.0' } }) },
       [],
     ],
     ['a named provider', { 'main.tf': PRESENT }, ['acme/present@9.0.0']],

@@ -76,6 +76,19 @@ describe('a new provider version that lacks a platform', () => {
     expect(await findGaps(`${name}-*`)).toEqual(NO_GAPS)
   })
 
+  test('is a gap if the set has it only from a job for another platform', async () => {
+    const name = `p${++count}`
+    const root = await airGap.writeRoot(formatProviderRequirement(name))
+    const warm = async (...args: string[]) => JSON.parse(await airGap.run('warm', root, '--json', '-q', ...args)).id
+    await airGap.publishProvider(name, '1.0.0')
+    const macJob = await warm(MAC)
+    await airGap.run('pin', 'set', name, '--job', macJob)
+    await airGap.transfer(name)
+    await airGap.publishProvider(name, '1.1.0')
+    await airGap.run('pin', 'set', name, '--job', macJob, '--job', await warm())
+    expect(await findGaps(name)).toEqual(expectGap('1.1.0 lacks darwin_arm64', name))
+  })
+
   const UNKNOWN_ROOTS = { exported: [expect.any(String)], imported: [expect.any(String)] }
 
   test.each([
@@ -157,6 +170,27 @@ describe.skipIf(findGitHttpBackend() === undefined)('a new module version or com
       await upgrade[kind](name, directory, changed)
       expect(await findGaps(`${name}-*`)).toEqual(expectGap('acme/absent', `${name}-old`))
     })
+  })
+
+  test.each(['version', 'commit'])('a provider is a gap for a root that got it with an earlier %s', async (kind) => {
+    const name = `m${++count}`
+    const repository = await airGap.testbed.publish(name)
+    await airGap.publishModule(name, '1.0.0', { 'main.tf': '' })
+    const root = await airGap.writeRoot(kind === 'version' ? formatModuleCall(name, '~> 1.0') : formatGitCall(name))
+    await airGap.pin(`${name}-old`, root)
+    await airGap.publishProvider(name, '1.0.0')
+    await airGap.publishModule(name, '1.1.0', { 'main.tf': formatProviderRequirement(name) })
+    await repository.commit({ 'main.tf': formatProviderRequirement(name) })
+    await airGap.pin(`${name}-new`, root, MAC, '--platform=linux_amd64')
+    const previous = await airGap.export(`--pins=${name}-*`)
+    await airGap.publishProvider(name, '1.1.0')
+    await airGap.pin(`${name}-new`, root, MAC)
+    await airGap.pin(`${name}-other`, await airGap.writeRoot(formatProviderRequirement(name, '1.0.0')))
+
+    const args = [airGap.testbed.newPath(), `--pins=${name}-*`, '--after', previous]
+    const { stderr } = await runAdminCommand(airGap.online, 'export', ...args)
+
+    expect(listGaps(stderr)).toEqual(expectGap(`${name} 1.1.0 for linux_amd64`, `${name}-old`).exported)
   })
 
   test('is no gap for a set that was exported complete with it, unless the file has only a part of that set', async () => {
