@@ -25,8 +25,6 @@ export interface SourceFileSystem {
   syntax?(path: string): HclBody | undefined
   /** The values of a variable file, for implementations that track which values are used. */
   variables?(path: string): HclObjectValue | undefined
-  /** Called when an expression needs the value of a variable that the redacted file at `path` withholds. */
-  onWithheldValue?(path: string, name: string): void
   /** Whether a file or directory exists, if known. Absent for packages, which know only their configuration files. */
   exists?(path: string): boolean | undefined
   /** True for a directory that is known not to be empty, even if it has no configuration files. */
@@ -161,7 +159,6 @@ export class SourceTree {
       list: routed(({ files }, path) => files.list(path)),
       read: routed(({ files }, path) => files.read(path)),
       variables: routed(({ files }, path) => files.variables?.(path)),
-      onWithheldValue: (outer, name) => routed(({ files }, path) => files.onWithheldValue?.(path, name))(outer),
       exists: routed(({ files }, path) => files.exists?.(path) ?? (files.read(path) !== undefined || undefined)),
       hasEntries: routed(({ files }, path) => files.hasEntries?.(path) ?? false),
       describe: routed((tree, path) => tree.describe(path)),

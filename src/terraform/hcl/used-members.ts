@@ -2,7 +2,7 @@ import type { HclEvaluationScope } from './evaluation.ts'
 import { assertHclInputIsNeeded } from './unread-members.ts'
 import { type HclValue, isHclObject, lazyHclValue } from './value.ts'
 
-/** Stands for a value that was not sent to the mirror, or not stored there. */
+/** Stands for a value that was not sent to the mirror. */
 const WITHHELD = 'withheld'
 
 /** The scope in which to evaluate the result of `UsedMemberTracker.format`. */

@@ -36,25 +36,6 @@ export function listInitArgsFromEnv(environment?: ReadonlyMap<string, string>): 
   return TF_CLI_ARGS_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
 }
 
-/**
- * Reduces the value of a `TF_CLI_ARGS` variable to the arguments that decide what `init` installs. Others, such as
- * `-backend-config`, often hold secrets. `withheld` names the variables whose `-var` was left out.
- */
-export function redactTfCliArgs(
-  text: string,
-  isNeeded: (variable: string) => boolean,
-): { text: string; withheld: string[] } {
-  const args = splitWords(text)
-  const kept = args.filter(isUpgradeFlag)
-  const withheld: string[] = []
-  for (const { option, value } of listVariableOptions(args)) {
-    const [variable = ''] = /^[^=]*(?==)/.exec(value) ?? []
-    if (option === 'var-file' || isNeeded(variable)) kept.push(`-${option}=${value}`)
-    else withheld.push(variable)
-  }
-  return { text: kept.map((word) => word.replace(/[\s'"\\]/g, '\\$&')).join(' '), withheld }
-}
-
 /** The variables that `-var` sets in the value of a `TF_CLI_ARGS` variable. */
 export function listTfCliArgsVariables(text: string): string[] {
   return listVariableOptions(splitWords(text)).flatMap(({ option, value }) =>

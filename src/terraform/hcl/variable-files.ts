@@ -1,5 +1,4 @@
 import { posix } from 'node:path'
-import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { evaluateExpression } from './evaluation.ts'
 import { getTerraformFileKind } from './file-names.ts'
 import type { HclExpressionWithLine } from './hcl-body.ts'
@@ -44,16 +43,6 @@ export class AutoLoadedTfvars {
     return [...items.keys()]
   }
 
-  /** Parses the files now, and lets other work run between them. On first use, they are parsed without a pause. */
-  async preload(): Promise<void> {
-    try {
-      for await (const path of withEventLoopYields(this.#paths)) this.#parseFile(path)
-    } catch (error) {
-      // The first use reports it.
-      if (!(error instanceof HclFileError)) throw error
-    }
-  }
-
   /** The variables that `get` was called for. */
   get requested(): string[] {
     return [...this.#requested]
@@ -76,7 +65,6 @@ export class AutoLoadedTfvars {
       throw new HclNotConstantError(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
       assertHclInputIsNeeded()
-      for (const path of this.#paths) this.#directory.tree.files.onWithheldValue?.(path, name)
       throw new HclNotConstantError(`var.${name} is set in a .tfvars file, and the mirror does not have its value`)
     }
     const scope = createRedactedValueScope(withheld)
@@ -86,16 +74,15 @@ export class AutoLoadedTfvars {
 
   /**
    * One file that replaces all variable files, or undefined if there are none. They often hold secrets, so it has only
-   * the values and object members that were read through `get`, and the names of the others. `fileName` is the
-   * name that it will have.
+   * the values and object members that were read through `get`, and the names of the others.
    */
-  redacted(fileName = 'terraform.tfvars'): string | undefined {
+  redacted(): string | undefined {
     if (this.#paths.length === 0) return undefined
     const items = this.#parse()
     const files = this.#originalNames()
       .join('/')
       .replace(/\p{Cc}/gu, '?')
-    const head = files === fileName ? '' : `${STANDS_FOR}${files}\n`
+    const head = files === 'terraform.tfvars' ? '' : `${STANDS_FOR}${files}\n`
     if (items instanceof HclNotConstantError) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
     return head + names.map((name) => `${name} = ${this.#members.format(this.#used.get(name))}\n`).join('')

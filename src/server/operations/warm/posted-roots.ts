@@ -27,9 +27,8 @@ export interface PostedRoots {
 }
 
 /**
- * Finds the roots among the files at `paths`, as the command does in a directory. The result depends only on the names
- * of configuration files and on what is read through `tree`. A stored request has both, so a resumed job finds the same
- * roots. If there are none, the top directory stands in.
+ * Finds the roots among the files at `paths`, as the command does in a directory. If there are none, the top
+ * directory stands in.
  * @throws the signal's abort reason
  */
 export async function findPostedRoots(

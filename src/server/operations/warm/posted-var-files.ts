@@ -16,11 +16,10 @@ import type { WarmJobRequest } from './warm-request.ts'
 /** Reports the posted files for `-var-file`, as the command does in a directory. The roots must have been scanned. */
 export async function findIgnoredPostedVarFiles(
   { tree, roots, texts }: { tree: SourceTree; roots: readonly string[]; texts: ReadonlyMap<string, string> },
-  { checkout, withheld }: WarmJobRequest,
+  { checkout }: WarmJobRequest,
 ): Promise<WarmCoverageGap[]> {
   const list = createLister([...texts.keys()])
   const namesVariableFiles = namesTerragruntVariableFiles(texts)
-  const unstored = new Set(withheld?.files)
   const gaps: WarmCoverageGap[][] = []
   for await (const path of withEventLoopYields(roots)) {
     const { files } = list(path)
@@ -29,11 +28,8 @@ export async function findIgnoredPostedVarFiles(
       (name) => checkout?.environment?.[TF_VAR_PREFIX + name] === undefined,
     )
     if (names.length === 0) continue
-    for await (const file of withEventLoopYields(listVarFileCandidates(path, list))) {
-      // A read through the tree would store the file with its secrets. In a resumed job, it reports the missing file.
-      const text = unstored.has(file) ? tree.files.read(file) : texts.get(file)
-      gaps.push(reportIgnoredVarFile(file, text ?? '', names))
-    }
+    for await (const file of withEventLoopYields(listVarFileCandidates(path, list)))
+      gaps.push(reportIgnoredVarFile(file, texts.get(file) ?? '', names))
   }
   return gaps.flat()
 }

@@ -34,10 +34,6 @@ export class TerragruntVariableFile {
   }
 }
 
-export function isRedactedVariableFile(path: string): boolean {
-  return path.endsWith(REDACTED)
-}
-
 /**
  * The values of the variable file at `path`, from the file itself or from its redacted form.
  * @throws HclNotConstantError

@@ -17,7 +17,7 @@ export type TestJobRequest = z.infer<typeof TestJobRequest>
 /** A job handler that calls `work` for each item name that has no outcome yet. */
 export function createTestJobHandler(
   work: (item: string, job: JobContext) => Promise<void>,
-  options: Partial<Pick<JobHandler<TestJobRequest>, 'kind' | 'accept' | 'withhold'>> = {},
+  options: Partial<Pick<JobHandler<TestJobRequest>, 'kind' | 'accept'>> = {},
 ): JobHandler<TestJobRequest> {
   return {
     kind: 'warm',
