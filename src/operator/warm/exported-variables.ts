@@ -5,6 +5,7 @@ import { UsedMemberTracker } from '../../terraform/hcl/used-members.ts'
 import { HclNotConstantError, type HclValue, tryEvaluateHcl } from '../../terraform/hcl/value.ts'
 import type { VariableTypeConstraint } from '../../terraform/hcl/variable-types.ts'
 import { createWithheldTfVarError, TF_VAR_PREFIX, WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
+import { GetEnvVariables } from './get-env-variables.ts'
 import { listVariablesInUrlCredentials, splitSourceCredentials } from './source-credentials.ts'
 
 /** The API's limit. */
@@ -13,14 +14,14 @@ const MAX_VALUE_LENGTH = 4_096
 const URL_WITH_PASSWORD = /:\/\/[^\s/@:]*:[^\s/@]+@/
 
 /**
- * The environment in which the command scans: the variables of `--env`, over the exported `TF_VAR_…`. Those often hold
+ * The environment in which the command scans: the variables of `--env`, over the exported ones. Those often hold
  * secrets, so it learns which of them the mirror needs.
  */
 export class ExportedVariableTracker extends Map<string, string> implements InitEnvironment {
   readonly #given: Readonly<Record<string, string>>
   readonly #exported: ReadonlyMap<string, string>
+  readonly #others: GetEnvVariables
   readonly #sensitive = new Set<string>()
-  readonly #lookedFor = new Set<string>()
   readonly #usedAsText = new Set<string>()
   readonly #usedAsCollection = new Map<string, HclValue>()
   readonly #members = new UsedMemberTracker()
@@ -32,38 +33,31 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
 
   constructor(given: Readonly<Record<string, string>>, processEnvironment: NodeJS.ProcessEnv) {
     const exported = Object.entries(processEnvironment).flatMap(([name, value = '']) =>
-      name.startsWith(TF_VAR_PREFIX) && !Object.hasOwn(given, name) ? [[name, value] as const] : [],
+      Object.hasOwn(given, name) ? [] : [[name, value] as const],
     )
-    super([...exported, ...Object.entries(given)])
+    const { inputs = [], others = [] } = Object.groupBy(exported, ([name]) =>
+      name.startsWith(TF_VAR_PREFIX) ? 'inputs' : 'others',
+    )
+    super([...inputs, ...Object.entries(given)])
     this.#given = given
-    this.#exported = new Map(exported)
+    this.#exported = new Map(inputs)
+    this.#others = new GetEnvVariables(others)
   }
 
-  /** True if the value of any exported variable was read. */
+  /** True if the value of any exported `TF_VAR_…` was read. */
   get isUsed(): boolean {
-    return [...this.#exported.keys()].some((name) => this.wasRead(name))
-  }
-
-  /** Also true for a variable that is not set. */
-  wasRead(name: string): boolean {
-    return this.#usedAsText.has(name) || this.#usedAsCollection.has(name)
-  }
-
-  /** True if a scan needed this input variable, wherever its value came from. */
-  needsInput(variable: string): boolean {
-    return this.#lookedFor.has(TF_VAR_PREFIX + variable)
+    return [...this.#exported.keys()].some((name) => this.#usedAsText.has(name) || this.#usedAsCollection.has(name))
   }
 
   override has(name: string): boolean {
-    this.#lookedFor.add(name)
-    return super.has(name)
+    return super.has(name) || this.#others.has(name)
   }
 
-  override get(name: string): string | undefined {
+  override get(name: string, fallback?: HclValue): string | undefined {
     if (this.#isWithholding && this.#exported.has(name)) throw createWithheldTfVarError(name)
     useRunnerVariable(name)
     this.#usedAsText.add(name)
-    return super.get(name)
+    return super.get(name) ?? this.#others.get(name, fallback)
   }
 
   readTyped(name: string, type: VariableTypeConstraint): HclValue | undefined {
@@ -99,7 +93,10 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
    * The variables to send. An exported variable has its value only if that was used, and cannot be part of a source's
    * credentials. Credentials that are written in `sentFiles` do not come from a variable.
    */
-  redacted(sentFiles: readonly string[]): Record<string, string> {
+  redacted(
+    sentFiles: readonly string[],
+    { hasTerragrunt }: { readonly hasTerragrunt: boolean },
+  ): Record<string, string> {
     const isWritten = new Map<string, boolean>()
     const isComputed = (part: string) =>
       !getOrCompute(isWritten, part, () => sentFiles.some((text) => text.includes(part)))
@@ -115,7 +112,8 @@ export class ExportedVariableTracker extends Map<string, string> implements Init
         used !== undefined && used.length <= MAX_VALUE_LENGTH && !this.#mayBeSecret(name, used, sources)
       return [name, isSendable ? used : WITHHELD_TF_VAR_VALUE]
     })
-    return { ...Object.fromEntries(exported), ...this.#given }
+    const others = hasTerragrunt ? this.#others.redacted(sentFiles) : {}
+    return { ...others, ...Object.fromEntries(exported), ...this.#given }
   }
 
   #formatUsedPart(name: string, text: string): string | undefined {

@@ -182,8 +182,10 @@ function evaluateCall(
   scope: HclEvaluationScope,
 ): HclValue {
   if (name === 'try' || name === 'can') {
-    for (const argument of args) {
+    for (const [index, argument] of args.entries()) {
       try {
+        // No fallback follows, so a member that fails has the same effect as outside of this call.
+        if (name === 'try' && index === args.length - 1) return evaluateExpression(argument, scope)
         const writtenMembers: (() => HclValue)[] = []
         const value = evaluateExpression(argument, { ...scope, writtenMembers })
         // Clients evaluate the whole argument, so a member that is never read can fail it too.

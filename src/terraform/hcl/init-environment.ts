@@ -7,6 +7,8 @@ import { TF_VAR_PREFIX } from './withheld-tf-var.ts'
  * value that was withheld. The optional methods are for an implementation that decides what to send.
  */
 export interface InitEnvironment extends ReadonlyMap<string, string> {
+  /** `fallback` is the default that the reader has for the variable. */
+  get(name: string, fallback?: HclValue): string | undefined
   /** Like `type.read` for the value of `name`, but only the members that are read count as used. */
   readTyped?(name: string, type: VariableTypeConstraint): HclValue | undefined
   /** Calls `evaluate`, and learns which variables end up in the source. */

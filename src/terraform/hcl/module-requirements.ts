@@ -28,7 +28,7 @@ import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
 import { warnOfUnknownBlocks } from './unknown-blocks.ts'
-import { findVarInTfCliArgsEnv } from './variable-arguments.ts'
+import { findVarInTfCliArgsEnv, getTestDirectory } from './variable-arguments.ts'
 import { AutoLoadedTfvars } from './variable-files.ts'
 import { TF_VAR_PREFIX } from './withheld-tf-var.ts'
 
@@ -69,7 +69,6 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
-const TEST_DIRECTORY = 'tests'
 const VARIABLES = { variables: { labels: 0 } }
 const TEST_SCHEMA: HclJsonBlockSchema = {
   ...VARIABLES,
@@ -93,15 +92,13 @@ export async function scanRootModule(
   const variables = AutoLoadedTfvars.of(directory, names)
   const { environment } = tree.files
   const inputs: TypedVariableLookup = (name, type) => {
-    // An environment that tracks its use learns of every needed variable, whichever value wins.
-    const isInEnvironment = environment?.has(TF_VAR_PREFIX + name)
     const overriding = forced?.(name, type)
     if (overriding !== undefined) return overriding
     const argument = findVarInTfCliArgsEnv(name, environment)
     if (argument !== undefined) return type.read(argument)
     const inFile = variables.get(name)
     if (inFile !== undefined) return inFile
-    if (isInEnvironment) return readTfVar(environment, name, type)
+    if (environment?.has(TF_VAR_PREFIX + name)) return readTfVar(environment, name, type)
     const value = given?.(name)
     return value === undefined ? undefined : type.read(value)
   }
@@ -319,7 +316,7 @@ async function readTests(
   scan: RequirementScan,
 ): Promise<{ file: string; body: HclBody }[]> {
   const tests: { file: string; body: HclBody }[] = []
-  for (const directory of [path, joinSourceTreePath(path, TEST_DIRECTORY)]) {
+  for (const directory of new Set([path, tree.resolve(path, getTestDirectory(tree.files.environment))])) {
     for (const name of selectTerraformOrTofuFiles((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
       const file = joinSourceTreePath(directory, name)
       const body = parseScannedFileOrReport({ tree, path: file }, { ...scan, optional: true }, () =>

@@ -79,14 +79,12 @@ export function createHclFileFunctions({ tree, path: directory }: SourceDirector
     file(path) {
       const text = tree.files.read(resolve(path))
       if (text !== undefined) return text
-      const isMissing = tree.files.exists?.(resolve(path)) === false
-      throw new (isMissing ? CatchableHclError : HclNotConstantError)('it reads a file that is not available')
+      if (tree.exists(resolve(path))) throw tree.createUnknownFileError()
+      throw new CatchableHclError('it reads a file that does not exist')
     },
     fileexists(path) {
       useRunnerVariable(RUNNER_FILES)
-      const exists = tree.files.exists?.(resolve(path))
-      if (exists === undefined) throw new HclNotConstantError('it looks for a file that is not available')
-      return exists
+      return tree.exists(resolve(path))
     },
   }
 }

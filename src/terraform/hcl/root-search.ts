@@ -1,9 +1,16 @@
 import { posix } from 'node:path'
+import { withEventLoopYields } from '../../base/concurrency/event-loop.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
-import { getTerraformFileKind, isInTerragruntStackDirectory, type TerraformFileKind } from './file-names.ts'
+import {
+  getTerraformFileKind,
+  isInTerragruntStackDirectory,
+  selectTerraformOrTofuFiles,
+  type TerraformFileKind,
+} from './file-names.ts'
 import { createRequirementScan, InitRequirements } from './requirement-scan.ts'
 import { scanRootRequirements } from './root-requirements.ts'
-import { getSourceTreeParentPath, type SourceDirectory } from './source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
+import { getTestDirectory } from './variable-arguments.ts'
 
 /*
  * The rules by which the command finds the roots of a directory, and the mirror those of posted files.
@@ -18,6 +25,8 @@ export interface RootCandidate {
   readonly kinds: ReadonlySet<TerraformFileKind | undefined>
   /** It has regular `.tf`, `.tofu` or lock files, and is not hidden. */
   readonly isPlain: boolean
+  /** It has no configuration, but Terraform installs the modules of its tests. It may have no files of its own. */
+  readonly hasOnlyTests?: boolean
 }
 
 export interface ScannedRootCandidate extends RootCandidate {
@@ -25,11 +34,41 @@ export interface ScannedRootCandidate extends RootCandidate {
   readonly requirements: Pick<InitRequirements, 'called' | 'roots' | 'lockTargets'>
 }
 
+interface ListedDirectory {
+  readonly path: string
+  readonly files: readonly { readonly name: string; readonly isLink?: boolean }[]
+}
+
+/** The directories with configuration files, and then the roots of the tests that have none at or above them. */
+export async function findRootCandidates(
+  directories: Iterable<ListedDirectory>,
+  environment: ReadonlyMap<string, string> | undefined,
+): Promise<RootCandidate[]> {
+  const candidates: RootCandidate[] = []
+  const withTests: string[] = []
+  for await (const directory of withEventLoopYields(directories)) {
+    const candidate = toRootCandidate(directory)
+    const names = directory.files.map(({ name }) => name)
+    if (candidate !== undefined) candidates.push(candidate)
+    else if (selectTerraformOrTofuFiles(names, 'test', 'terraform').length > 0) withTests.push(directory.path)
+  }
+  const configured = new Set(candidates.map(({ path }) => path))
+  const orphans = withTests.filter((path) => !listDirectoriesAbove(path).some((above) => configured.has(above)))
+  const testDirectory = getTestDirectory(environment)
+  const findRoot = (tests: string) =>
+    listDirectoriesAbove(tests).find((above) => joinSourceTreePath(above, testDirectory) === tests) ?? tests
+  for (const path of new Set(orphans.map(findRoot)))
+    candidates.push({ path, kinds: new Set(), isPlain: false, hasOnlyTests: true })
+  return candidates
+}
+
+function listDirectoriesAbove(path: string): string[] {
+  const names = path === '' ? [] : path.split('/')
+  return names.map((_, count) => names.slice(0, count).join('/'))
+}
+
 /** Undefined if the files of the directory make no configuration. */
-export function toRootCandidate(
-  path: string,
-  files: readonly { readonly name: string; readonly isLink?: boolean }[],
-): RootCandidate | undefined {
+function toRootCandidate({ path, files }: ListedDirectory): RootCandidate | undefined {
   const kinds = new Set(files.map(({ name }) => getTerraformFileKind(name)))
   if (!ROOT_FILE_KINDS.some((kind) => kinds.has(kind))) return undefined
   const hasPlainFile = files.some(
@@ -46,19 +85,14 @@ export async function scanRootCandidate(
   directory: SourceDirectory,
   signal?: AbortSignal,
 ): Promise<ScannedRootCandidate['requirements']> {
-  // The module calls would keep the scopes of every candidate in memory.
-  const { called, roots, lockTargets } = await scanForBothClients(directory, signal)
-  return { called, roots, lockTargets }
-}
-
-/** @throws the signal's abort reason */
-export async function scanForBothClients(directory: SourceDirectory, signal?: AbortSignal): Promise<InitRequirements> {
   const requirements = new InitRequirements()
   for (const client of ['terraform', 'tofu'] as const) {
     const scan = createRequirementScan({ client, defaultOrigin: DEFAULT_REGISTRIES[client], signal })
     await scanRootRequirements(directory, { ...scan, requirements })
   }
-  return requirements
+  // The module calls would keep the scopes of every candidate in memory.
+  const { called, roots, lockTargets } = requirements
+  return { called, roots, lockTargets }
 }
 
 /** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */

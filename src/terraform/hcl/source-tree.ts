@@ -7,7 +7,7 @@ import type { InitEnvironment } from './init-environment.ts'
 import { type HclJsonBlockSchema, parseHclJson } from './json-syntax.ts'
 import { type ParsedText, ParsedTextCache } from './parsed-text-cache.ts'
 import { syntaxMemoryUsageListener } from './syntax-memory-usage.ts'
-import type { HclObjectValue } from './value.ts'
+import { HclNotConstantError, type HclObjectValue } from './value.ts'
 
 /**
  * The files of a checkout or module package, as a plain object. Paths are normalized and relative to the top directory,
@@ -27,6 +27,8 @@ export interface SourceFileSystem {
   variables?(path: string): HclObjectValue | undefined
   /** Whether a file or directory exists, if known. Absent for packages, which know only their configuration files. */
   exists?(path: string): boolean | undefined
+  /** What the user can do about a file for which `exists` is undefined. */
+  readonly unknownFileRemedy?: string | undefined
   /** True for a directory that is known not to be empty, even if it has no configuration files. */
   hasEntries?(directory: string): boolean
   /** The directory that a symbolic link leads to; else `directory` itself. */
@@ -129,6 +131,17 @@ export class SourceTree {
     this.#retainedNodes += nodes
   }
 
+  /** @throws HclNotConstantError if that is unknown, so that no expression takes the file for missing */
+  exists(path: string): boolean {
+    const exists = this.files.exists?.(path)
+    if (exists === undefined) throw this.createUnknownFileError()
+    return exists
+  }
+
+  createUnknownFileError(): HclNotConstantError {
+    return new HclNotConstantError('it needs a file that the mirror was not given', this.files.unknownFileRemedy)
+  }
+
   describe(path: string): string {
     return this.files.describe?.(path) ?? path
   }
@@ -165,6 +178,7 @@ export class SourceTree {
       isOptional: routed(({ files }, path) => files.isOptional?.(path) ?? false),
       environment: this.files.environment,
       location: this.files.location,
+      unknownFileRemedy: this.files.unknownFileRemedy,
     }
     return new SourceTree(mounted, this)
   }

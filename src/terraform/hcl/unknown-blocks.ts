@@ -10,7 +10,7 @@ export const KNOWN_BLOCK_TYPES = {
   test: /^(?:test|run|variables?|provider|mock_provider|override_(?:resource|data|module))$/,
   stack: /^(?:required_providers|provider|variable|locals|output|component|stack|removed)$/,
   terragrunt:
-    /^(?:terraform|locals|inputs|include|generate|remote_state|dependency|dependencies|feature|exclude|errors|catalog|unit|stack)$/,
+    /^(?:terraform|locals|inputs|variables|include|generate|remote_state|dependency|dependencies|feature|exclude|errors|catalog|unit|stack)$/,
 } as const
 
 /** No block of any client has more. */

@@ -3,6 +3,7 @@ import { WITHHELD_TF_VAR_VALUE } from './withheld-tf-var.ts'
 
 /** In the order in which clients put their arguments on the command line. */
 export const TF_CLI_ARGS_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
+const DEFAULT_TEST_DIRECTORY = 'tests'
 const WORD = /(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+/gs
 const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
 
@@ -11,7 +12,7 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * @throws HclNotConstantError if a `-var-file` could override it, or if its value was withheld
  */
 export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
-  for (const { option, value } of listVariableOptions(listInitArgsFromEnv(environment)).reverse()) {
+  for (const { option, value } of listOptions(listInitArgsFromEnv(environment)).reverse()) {
     if (option === 'var-file')
       throw new HclNotConstantError(
         `var.${name} may be set by -var-file, which is not read; add -var after that option`,
@@ -28,7 +29,7 @@ export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<st
 
 /** True for the argument with which `init` ignores the versions in the lock file. */
 export function isUpgradeFlag(argument: unknown): boolean {
-  return typeof argument === 'string' && /^--?upgrade(?:=true)?$/.test(argument)
+  return typeof argument === 'string' && /^--?upgrade(?:=(?:1|t|T|true|True|TRUE))?$/.test(argument)
 }
 
 /** The arguments that `init` gets from its environment. */
@@ -36,17 +37,31 @@ export function listInitArgsFromEnv(environment?: ReadonlyMap<string, string>): 
   return TF_CLI_ARGS_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
 }
 
-/** The variables that `-var` sets in the value of a `TF_CLI_ARGS` variable. */
-export function listTfCliArgsVariables(text: string): string[] {
-  return listVariableOptions(splitWords(text)).flatMap(({ option, value }) =>
-    option === 'var' ? (/^[\w-]+(?==)/.exec(value) ?? []) : [],
-  )
+/** The directory with the test files that `init` reads besides those of the root itself, relative to the root. */
+export function getTestDirectory(environment?: ReadonlyMap<string, string>): string {
+  const options = listOptions(listInitArgsFromEnv(environment))
+  return options.findLast(({ option }) => option === 'test-directory')?.value ?? DEFAULT_TEST_DIRECTORY
 }
 
-/** Each `-var` and `-var-file`, in order. */
-function listVariableOptions(args: readonly string[]): { option: string; value: string }[] {
+/**
+ * The quoted arguments in the value of a `TF_CLI_ARGS` variable that decide what `init` installs, without the values of
+ * variables. Those and other arguments, such as `-backend-config`, often hold secrets.
+ */
+export function withholdTfCliArgs(text: string): string[] {
+  const args = splitWords(text)
+  const options = listOptions(args).flatMap(({ option, value }) => {
+    if (option === 'test-directory') return `-${option}=${value.replace(/[\s'"\\]/g, '\\$&')}`
+    if (option === 'var-file') return `-${option}=${WITHHELD_TF_VAR_VALUE}`
+    const [variable] = /^[\p{ID_Continue}-]+(?==)/u.exec(value) ?? []
+    return variable === undefined ? [] : `-var=${variable}=${WITHHELD_TF_VAR_VALUE}`
+  })
+  return [...args.filter(isUpgradeFlag), ...options]
+}
+
+/** Each `-var`, `-var-file` and `-test-directory`, in order. */
+function listOptions(args: readonly string[]): { option: string; value: string }[] {
   return args.flatMap((word, index) => {
-    const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
+    const [, option, value = args[index + 1] ?? ''] = /^--?(var|var-file|test-directory)(?:=(.*))?$/s.exec(word) ?? []
     return option === undefined ? [] : { option, value }
   })
 }

@@ -195,7 +195,7 @@ test('warm sends local modules outside the directory, even if their source is an
   expect([Object.keys(configuration), calls, checkout]).toEqual([
     ['main.tf', '../../modules/far/main.tf'],
     ['a/b/c'],
-    undefined,
+    { location: expect.anything() },
   ])
 })
 

@@ -27,17 +27,21 @@ async function send(files: Texts, exported: Texts, environment: Texts = {}) {
   const directory = await tempDirectoryWithFiles(expandInterpolationMarkers(files))
   const sent = await scanDirectoryForWarm(directory, { recursive: true, exclude: [], environment })
   expect(WarmRequest.safeParse(sent).error).toBeUndefined()
-  expect(JSON.stringify(sent)).not.toMatch(/hunter2|OTHER_TOKEN/i)
+  expect(JSON.stringify(sent)).not.toMatch(/hunter2/i)
   return sent
 }
 
 /** The versions of `NET` that a job fetches, and the reasons for what it does not cover. */
 async function warm(...args: Parameters<typeof send>) {
+  return await warmRequest(await send(...args))
+}
+
+async function warmRequest(request: Parameters<typeof runWarmJob>[1]) {
   const fixture = createWarmFixture()
   for (const version of ['1.0.0', '2.0.0', '3.0.0'])
     fixture.modulesUpstream.publish('acme/net/aws', version, { 'main.tf': '' })
   fixture.modulesUpstream.publish('acme/outer/aws', '1.0.0', { 'main.tf': MAIN })
-  const { job, outcomes } = await runWarmJob(fixture, { ...(await send(...args)), client: 'tofu' })
+  const { job, outcomes } = await runWarmJob(fixture, { ...request, client: 'tofu' })
   const versions = Object.keys(outcomes).flatMap((item) => (item.startsWith(NET) ? item.slice(NET.length + 1) : []))
   return { versions, gaps: job.coverage?.notCovered.map(({ reason }) => reason) }
 }
@@ -74,12 +78,12 @@ describe('an exported variable that warm does not send', () => {
   }
 
   test.each<[string, Texts, Texts]>([
-    ['TF_CLI_ARGS', { 'main.tf': MAIN }, { TF_CLI_ARGS: '-var release=2.0.0' }],
-    ['TF_CLI_ARGS_init', { 'main.tf': MAIN }, { TF_CLI_ARGS_init: '-var=release=2.0.0' }],
+    ['exported -var', { 'main.tf': MAIN }, { TF_CLI_ARGS: '-var release=2.0.0' }],
+    ['var.release', { 'main.tf': MAIN }, { TF_CLI_ARGS_init: '-var=release=2.0.0' }],
     ['STAGE_TAG', FROM_ENV, { STAGE_TAG: '2.0.0' }],
     ['TG_FEATURE', FROM_FLAG, { TG_FEATURE: 'tag=2.0.0' }],
   ])('is reported if it changes a version, until it is passed: %s', async (name, files, exported) => {
-    expect((await warm(files, exported)).gaps).toEqual([expect.stringContaining(`the exported ${name},`)])
+    expect(await warm(files, exported)).toEqual({ versions: [], gaps: [expect.stringContaining(name)] })
     expect(await warm(files, exported, exported)).toEqual({ versions: ['2.0.0'], gaps: [] })
   })
 
@@ -90,6 +94,26 @@ describe('an exported variable that warm does not send', () => {
   })
 
   test.each<[string, Texts, Texts]>([
+    ['TG_CONFIG', { 'main.tf': MAIN, 'prod.hcl': '' }, { TG_CONFIG: 'prod.hcl' }],
+    ['TERRAGRUNT_CONFIG', unit(''), { TERRAGRUNT_CONFIG: '../terragrunt.hcl' }],
+    ['TG_SOURCE', unit(''), { TG_SOURCE: `git::https://${SECRET}@git.example.test/a.git` }],
+    [
+      'TF_CLI_ARGS',
+      unit('inputs = { release = get_env("TF_CLI_ARGS", "") == "" ? "1.0.0" : "2.0.0" }'),
+      { TF_CLI_ARGS: '-no-color' },
+    ],
+  ])('is reported if it is a setting that changes what Terragrunt reads: %s', async (name, files, exported) => {
+    expect((await warm(files, exported)).gaps).toEqual([expect.stringContaining(name)])
+  })
+
+  test.each<[string, Texts, Texts]>([
+    ['is a switch', unit('inputs = { release = get_env("IN_CI") == "true" ? "1.0.0" : "2.0.0" }'), { IN_CI: 'true' }],
+    ['names the default file of a unit', unit('inputs = {}'), { TG_CONFIG: './terragrunt.hcl' }],
+    [
+      'names the file of a unit by its path',
+      { 'a/main.tf': MAIN, 'a/terragrunt.hcl': '' },
+      { TG_CONFIG: 'a/terragrunt.hcl' },
+    ],
     ['has the default value', FROM_ENV, { STAGE_TAG: '1.0.0' }],
     ['sets another variable', { 'main.tf': MAIN }, { TF_CLI_ARGS: `-no-color -var password=${SECRET}` }],
     [
@@ -138,6 +162,20 @@ describe('a value that only a remote module needs is not covered, and never repl
 
   test.each<[string, Texts, Texts]>([
     ['get_env', FROM_ENV, { STAGE_TAG: '2.0.0' }],
+    [
+      'get_env with a computed name',
+      { 'terragrunt.hcl': `${UNIT}inputs = { release = get_env(upper("tag"), "1.0.0") }` },
+      { TAG: '2.0.0' },
+    ],
+    [
+      'get_env, which also chooses a local file',
+      {
+        'terragrunt.hcl': `terraform {\n  source = file("#{get_env("TAG", "1.0.0")}.txt")\n}\ninputs = { release = get_env("TAG", "1.0.0") }`,
+        '1.0.0.txt': 'tfr:///acme/outer/aws?version=1.0.0',
+        '2.0.0.txt': 'tfr:///acme/outer/aws?version=1.0.0',
+      },
+      { TAG: '2.0.0' },
+    ],
     ['a feature flag', FROM_FLAG, { TG_FEATURE: `key=${SECRET},tag=2.0.0` }],
     ['-var', FROM_VARIABLE, { TF_CLI_ARGS_init: `-var release=2.0.0 -var password=${SECRET}` }],
   ])('a value for %s, until it is passed', async (_, files, exported) => {
@@ -244,18 +282,127 @@ describe('inside try, a member that no source reads', () => {
     expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
   })
 
-  test('fails nothing if it is unknown, and no secret is sent for it', async () => {
-    const unread = 'a = upper(var.password), b = file("key.txt"), c = var.settings.key, d = aws_x.y.id'
-    const files = {
-      'main.tf': SETTINGS + callNet(`try({ tag = var.settings.tag, ${unread} }.tag, "1.0.0")`),
-      'terraform.tfvars': `settings = { tag = "2.0.0", key = "${SECRET}" }`,
-      'key.txt': SECRET,
-    }
-    expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
+  test.each(['upper(var.password)', 'file("key.txt")', 'var.settings.key', 'aws_x.y.id'])(
+    'makes the outcome unknown if it is %s, and no secret is sent for it',
+    async (unread) => {
+      const files = {
+        'main.tf': SETTINGS + callNet(`try({ tag = var.settings.tag, a = ${unread} }.tag, "1.0.0")`),
+        'terraform.tfvars': `settings = { tag = "2.0.0", key = "${SECRET}" }`,
+        'key.txt': SECRET,
+      }
+      expect(await warm(files, {})).toEqual({ versions: [], gaps: [expect.stringContaining('cannot be evaluated')] })
+    },
+  )
+
+  test('fails nothing in the last argument, which has no fallback', async () => {
+    const files = { 'main.tf': RELEASE + callNet('try({}.none, { tag = var.release, a = var.password }).tag') }
+    expect(await warm(files, {})).toEqual({ versions: ['1.0.0'], gaps: [] })
   })
 })
 
 test('a needed value that is too long for the API is withheld', async () => {
   const files = { 'main.tf': RELEASE + callNet('trimspace(var.release)') }
   expect((await warm(files, { TF_VAR_release: '2.0.0'.padEnd(5_000) })).gaps).toEqual([NOT_SENT])
+})
+
+describe('the names of the exported variables', () => {
+  const WITHHELD = '\0withheld'
+
+  test('are all sent with Terragrunt files, without a value that nothing reads, whatever their number and form', async () => {
+    const names = [...Array.from({ length: 1_000 }, (_, n) => `SERVICE_${n}_PORT`), 'BASH_FUNC_f%%', 'a.b (x86)']
+    const exported = { ...Object.fromEntries(names.map((name) => [name, '1'])), LONG: SECRET.repeat(1_000) }
+    const { checkout } = await send({ 'terragrunt.hcl': '' }, { ...exported, ['N'.repeat(257)]: SECRET })
+    expect(checkout?.environment).toMatchObject(
+      Object.fromEntries(Object.keys(exported).map((name) => [name, WITHHELD])),
+    )
+  })
+
+  test('are not sent without Terragrunt files, because nothing else can read them', async () => {
+    expect((await send({ 'main.tf': MAIN }, {})).checkout?.environment).not.toHaveProperty('OTHER_TOKEN')
+  })
+
+  test('have no value that the command did without, so the mirror misses no file that it selects', async () => {
+    const release = 'try(file("#{get_env("STAGE", "dev")}.txt"), "1.0.0")'
+    const files = {
+      'main.tf': MAIN,
+      'terragrunt.hcl': `inputs = { release = ${release}, a = get_env("STAGE", "prod") }`,
+      'prod.txt': '2.0.0',
+    }
+    expect(await warm(files, { STAGE: 'prod' })).toEqual({ versions: [], gaps: [expect.stringContaining('STAGE')] })
+  })
+})
+
+describe('an exported argument of init', () => {
+  const WIDGET = 'registry.example.test/acme/widget'
+
+  test.each<[Texts, Texts?]>([
+    [{ TF_CLI_ARGS_init: `-upgrade -backend-config=password=${SECRET}` }],
+    [{ TF_CLI_ARGS: '--upgrade=1' }],
+    [{ TF_CLI_ARGS: '-upgrade' }, { TF_CLI_ARGS: '-var release=2.0.0' }],
+  ])('adds the newest version to the locked one: %j', async (exported, given = {}) => {
+    const fixture = createWarmFixture()
+    for (const version of ['1.0.0', '1.1.0']) await fixture.providersUpstream.publish('acme/widget', version)
+    const files = {
+      'main.tf': `terraform {\n  required_providers {\n    widget = { source = "${WIDGET}" }\n  }\n}\n`,
+      '.terraform.lock.hcl': `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
+    }
+    const { outcomes } = await runWarmJob(fixture, await send(files, exported, given))
+    expect(Object.keys(outcomes).sort()).toEqual([`${WIDGET} 1.0.0 linux_amd64`, `${WIDGET} 1.1.0 linux_amd64`])
+  })
+
+  test.each([`-test-directory='my checks'`, '-test-directory ./my\\ checks/'])('%s replaces tests/', async (args) => {
+    const run = (version: string) =>
+      `run "a" {\n  module {\n    source = "${NET}"\n    version = "${version}"\n  }\n}\n`
+    const files = { 'main.tf': '', 'tests/a.tftest.hcl': run('1.0.0'), 'my checks/a.tftest.hcl': run('2.0.0') }
+    expect(await warm(files, { TF_CLI_ARGS_init: args })).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+})
+
+describe("Terragrunt's variables block", () => {
+  const block = (name: string) => `variables {\n  kind = "tfvar"\n  inputs = { ${name} = "2.0.0" }\n}\n`
+
+  test.each<[string, Texts, Texts?]>([
+    ['in the unit', { 'terragrunt.hcl': block('release') }],
+    ['in an included file', { 'terragrunt.hcl': 'include {\n  path = "root.hcl"\n}\n', 'root.hcl': block('release') }],
+    ['in JSON', { 'terragrunt.hcl.json': '{"variables":{"inputs":{"release":"2.0.0"}}}' }],
+    ['beside a variable file', { 'terragrunt.hcl': block('release'), 'terraform.tfvars': 'release = "3.0.0"' }],
+    ['beside an exported variable', { 'terragrunt.hcl': block('release') }, { TF_VAR_release: '3.0.0' }],
+  ])('leaves a version that depends on it not covered, until -var is passed: %s', async (_, unit, exported = {}) => {
+    const files = { 'main.tf': MAIN, ...unit }
+    expect(await warm(files, exported)).toEqual({ versions: [], gaps: [expect.stringContaining('variables block')] })
+    expect(await warm(files, exported, { TF_CLI_ARGS: '-var release=2.0.0' })).toEqual({
+      versions: ['2.0.0'],
+      gaps: [],
+    })
+  })
+
+  test('fails nothing if it sets other variables', async () => {
+    expect(await warm({ 'main.tf': MAIN, 'terragrunt.hcl': block('name') }, {})).toEqual({
+      versions: ['1.0.0'],
+      gaps: [],
+    })
+  })
+})
+
+describe.each<[string, Texts]>([
+  ['try', { 'main.tf': callNet('try(file("version.txt"), "1.0.0")') }],
+  ['fileexists', { 'main.tf': callNet('fileexists("version.txt") ? "2.0.0" : "1.0.0"') }],
+  ['a unit', { 'main.tf': MAIN, 'terragrunt.hcl': 'inputs = { release = try(file("version.txt"), "1.0.0") }' }],
+])('a data file with a fallback, in %s', (_, configuration) => {
+  test.each([{}, { configurationRoots: [''] }])('is unknown until it is posted: %j', async (roots) => {
+    const gaps = [expect.stringContaining('a file that the mirror was not given')]
+    expect(await warmRequest({ configuration, ...roots })).toEqual({ versions: [], gaps })
+    const whole = { configuration: { ...configuration, 'version.txt': '2.0.0' }, ...roots }
+    expect(await warmRequest(whole)).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+
+  test('is missing if the command does not find it', async () => {
+    expect(await warm(configuration, {})).toEqual({ versions: ['1.0.0'], gaps: [] })
+  })
+})
+
+test('a code file that is not posted is missing, because all code is posted', async () => {
+  const unit = 'inputs = { release = read_terragrunt_config("local.hcl", { tag = "2.0.0" }).tag }'
+  const configuration = { 'main.tf': MAIN, 'terragrunt.hcl': unit }
+  expect(await warmRequest({ configuration })).toEqual({ versions: ['2.0.0'], gaps: [] })
 })

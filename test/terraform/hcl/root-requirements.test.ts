@@ -241,7 +241,7 @@ describe('a Terragrunt stack', () => {
       'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
     })
     expect(listRemoteModuleCalls(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
-    expect(formatScanProblems(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
+    expect(formatScanProblems(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not given')])
   })
 
   it('Terragrunt stacks may be nested at most 10 deep', async () => {

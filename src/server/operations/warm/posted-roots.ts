@@ -1,14 +1,13 @@
 import { posix } from 'node:path'
-import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
 import { isInTerragruntStackDirectory, isToolDirectory } from '../../../terraform/hcl/file-names.ts'
 import {
   chooseRoots,
+  findRootCandidates,
   listOptionalRoots,
   listStackLockDirectories,
   type RootCandidate,
   type ScannedRootCandidate,
   scanRootCandidate,
-  toRootCandidate,
 } from '../../../terraform/hcl/root-search.ts'
 import { getSourceTreeParentPath, type SourceTree } from '../../../terraform/hcl/source-tree.ts'
 
@@ -38,7 +37,8 @@ export async function findPostedRoots(
 ): Promise<PostedRoots> {
   const searched = paths.filter((path) => !isInToolDirectory(path) && !PARENT_HCL_FILE.test(path))
   const stackLocks = listStackLockDirectories(searched)
-  const candidates = await listCandidates(searched.filter((path) => !isInTerragruntStackDirectory(path)))
+  const directories = listDirectories(searched.filter((path) => !isInTerragruntStackDirectory(path)))
+  const candidates = await findRootCandidates(directories, tree.files.environment)
   return { ...(await selectRoots(tree, candidates, signal)), stackLocks, hasConfiguration: candidates.length > 0 }
 }
 
@@ -57,14 +57,11 @@ async function selectRoots(tree: SourceTree, candidates: readonly RootCandidate[
   return { roots: paths.length === 0 ? [''] : paths, optional: listOptionalRoots(scanned, roots) }
 }
 
-async function listCandidates(paths: readonly string[]): Promise<RootCandidate[]> {
-  const candidates: RootCandidate[] = []
-  for await (const [directory, files] of withEventLoopYields(Map.groupBy(paths, getSourceTreeParentPath))) {
-    const entries = files.map((path) => ({ name: posix.basename(path) }))
-    const candidate = toRootCandidate(directory, entries)
-    if (candidate !== undefined) candidates.push(candidate)
-  }
-  return candidates
+function listDirectories(paths: readonly string[]) {
+  return Array.from(Map.groupBy(paths, getSourceTreeParentPath), ([path, files]) => ({
+    path,
+    files: files.map((file) => ({ name: posix.basename(file) })),
+  }))
 }
 
 function isInToolDirectory(path: string): boolean {

@@ -99,12 +99,15 @@ export class TerragruntInitArguments {
   }
 
   /**
-   * The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets.
+   * The `TF_CLI_ARGS` variables of `init`, with those that `env_vars` sets.
    * @throws HclNotConstantError
    */
   environment(): ReadonlyMap<string, string> {
     const added = [...this.#settings()].reverse().flatMap(({ settings }) => getCliArgsVariables(settings))
-    return new Map([...(this.#unit.tree.files.environment ?? []), ...added])
+    const exported = TF_CLI_ARGS_VARIABLES.map(
+      (name) => [name, this.#unit.tree.files.environment?.get(name) ?? ''] as const,
+    )
+    return new Map([...exported, ...added])
   }
 
   /** The last block first. */

@@ -21,11 +21,9 @@ import {
 import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../withheld-tf-var.ts'
 import {
   createTerragruntFunctions,
-  fileExistsForTerragrunt,
   TERRAGRUNT_MISSING_FILE_REMEDY,
   type TerragruntContext,
   throwCatchableHclError,
-  throwTerragruntFileNotSent,
 } from './functions.ts'
 import {
   evaluateTerragruntArgument,
@@ -45,6 +43,7 @@ const SCHEMA: HclJsonBlockSchema = {
   include: { labels: 0 },
   generate: { labels: 1 },
   feature: { labels: 1 },
+  variables: { labels: 0 },
 }
 
 /** The arguments and blocks that Terragrunt exposes as they are written, and those that are not evaluated here. */
@@ -71,6 +70,7 @@ const OTHER_SETTINGS = [
   'local',
   'stack',
   'unit',
+  'variables',
 ]
 
 /** A Terragrunt configuration file. Only functions without side effects are evaluated: nothing is ever run. */
@@ -256,14 +256,14 @@ export class TerragruntFile implements TerragruntConfigLayer {
     const tree = this.#tree
     const { directory, visible } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!fileExistsForTerragrunt(this.#context, named)) {
+    if (!visible.exists(named)) {
       return fallback === undefined
         ? throwCatchableHclError('read_terragrunt_config() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
         : fallback
     }
     const inside = joinSourceTreePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
-    if (visible.files.read(path) === undefined) throwTerragruntFileNotSent()
+    if (visible.files.read(path) === undefined) throw visible.createUnknownFileError()
     const file = this.#open(path, {
       ...this.#context,
       directory: { tree, path: getSourceTreeParentPath(path) },

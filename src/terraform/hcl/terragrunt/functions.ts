@@ -15,6 +15,7 @@ import {
   type HclValue,
   isHclObject,
 } from '../value.ts'
+import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../withheld-tf-var.ts'
 import { readVariableFile } from './variable-file.ts'
 
 export const TERRAGRUNT_MISSING_FILE_REMEDY = 'Add the missing file, or skip the unit with --exclude.'
@@ -57,7 +58,10 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
       throwCatchableHclError('find_in_parent_folders() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY),
     get_env(name, fallback) {
       useRunnerVariable(asHclString(name))
-      const value = tree.files.environment?.get(asHclString(name)) ?? fallback
+      const exported = tree.files.environment?.get(asHclString(name), fallback)
+      // Of a setting such as `TF_CLI_ARGS`, the command sends only a part.
+      if (exported?.includes(WITHHELD_TF_VAR_VALUE)) throw createWithheldTfVarError(asHclString(name))
+      const value = exported ?? fallback
       if (value !== undefined) return value
       throw new HclNotConstantError(
         `it needs the environment variable ${asHclString(name)}`,
@@ -90,7 +94,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
     // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
     read_tfvars_file: (written) => {
       const path = tree.resolve(directory.path, asHclString(written))
-      if (!fileExistsForTerragrunt(context, path))
+      if (!context.visible.exists(path))
         throwCatchableHclError('read_tfvars_file() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
       return readVariableFile(tree, path)
     },
@@ -113,12 +117,8 @@ function findInParentDirectories(
     if (found) return candidate
     isCertain &&= found === false
   }
-  return isCertain ? undefined : throwTerragruntFileNotSent()
-}
-
-/** @throws HclNotConstantError if the file may exist without having been sent */
-export function fileExistsForTerragrunt({ visible }: TerragruntContext, path: string): boolean {
-  return visible.files.exists?.(path) ?? throwTerragruntFileNotSent()
+  if (!isCertain) throw visible.createUnknownFileError()
+  return undefined
 }
 
 /**
@@ -141,10 +141,6 @@ export function loadTemplateFile(
       ? new HclNotConstantError(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
       : error
   }
-}
-
-export function throwTerragruntFileNotSent(): never {
-  throw new HclNotConstantError('it needs a file that was not sent to the mirror')
 }
 
 export function throwCatchableHclError(reason: string, remedy?: string): never {

@@ -12,7 +12,7 @@ import { AutoLoadedTfvars } from '../variable-files.ts'
 import { TerragruntInitArguments } from './arguments.ts'
 import { createExcludeFromCopyMatcher, overlayTerragruntUnitOnModule } from './copy.ts'
 import { generateTerragruntFiles, type TerragruntGeneratedFilesByPath } from './generate.ts'
-import { findTerragruntInput, type TerragruntConfigLayer } from './layers.ts'
+import { assertNoVariablesBlockSets, findTerragruntInput, type TerragruntConfigLayer } from './layers.ts'
 import type { TerragruntVisibleFiles } from './visible-files.ts'
 
 type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) => boolean }
@@ -129,6 +129,7 @@ export class TerragruntInitScanner {
       const lowerPrecedence = () => {
         const argument = findVarInTfCliArgsEnv(name, this.#arguments.environment())
         if (argument !== undefined) return type.read(argument)
+        assertNoVariablesBlockSets(this.#layers, name)
         const inFile = inFiles(name)
         if (inFile !== undefined) return inFile
         // Unlike `inputs`, `env_vars` replaces an exported variable.

@@ -10,6 +10,7 @@ type Files = Record<string, string>
 const call = (source: string) => `module "m" {\n  source = "${source}"\n}\n`
 const CALL = call('./child')
 const stack = (path: string) => `unit "a" {\n  source = "../units/a"\n  path = ${path}\n}\n`
+const runModule = (source: string) => `run "a" {\n  module {\n    source = "${source}"\n  }\n}\n`
 const LOCK = 'provider "registry.example.test/acme/widget" {\n  version = "1.0.0"\n}\n'
 
 async function warm(request: Partial<WarmJobRequest>) {
@@ -40,6 +41,13 @@ test.each<[string, Files, string[]]>([
     { 'main.tf': '', '.terraform/modules/a/main.tf': '', 'a/.terragrunt-cache/b/main.tf': '' },
     ['.'],
   ],
+  ['tests below a root', { 'main.tf': '', 'tests/unit/a.tftest.hcl': '' }, ['.']],
+  ['tests without a root', { 'tests/a.tftest.hcl': runModule('./b'), 'b/main.tf': '' }, ['.', 'b']],
+  [
+    'tests in a directory of another name',
+    { 'checks/a.tftest.hcl': runModule('../b'), 'b/main.tf': '' },
+    ['b', 'checks'],
+  ],
   ['an invalid example', { 'main.tf': '', 'example/main.tf': '{' }, ['.', 'example']],
   [
     'a stack, its template, and a lock file at an unknown path',
@@ -66,6 +74,11 @@ test.each<[string, Files, string[]]>([
   ['it has files that a unit may include', { '../terragrunt.hcl': '' }, ['.']],
 ])('a posted directory outside the top is a root only if nothing else explains it: %s', async (_, files, roots) => {
   expect((await warm({ configuration: { './main.tf': '', ...files } })).roots).toEqual(roots)
+})
+
+test('the modules of tests without a root are followed', async () => {
+  const configuration = { 'tests/a.tftest.hcl': runModule('registry.example.test/acme/net/aws') }
+  expect(Object.keys((await warm({ configuration })).outcomes).join()).toContain('acme/net/aws')
 })
 
 test('a request that lists its roots has no others', async () => {
