@@ -144,6 +144,7 @@ archives:
   #maxSize: 100GB # maximum disk usage; the least recently used items are evicted; default: no limit
   #minFree: 5GB # evict archives to keep this much free, even if other programs fill the disk; default: no limit
   maxArchiveSize: 2GB # larger archives are rejected; for modules, this limits the packed and the unpacked size
+  keepLfsPointers: [] # modules that are fetched without their Git LFS files, such as acme/demo/aws
   recheckAfter: 24h # a cached archive is hashed again before it is served if the last check is older than this
   # verified sends an uncached archive once it is verified. progressive streams it, but holds back the last 64 KB.
   delivery: verified

@@ -132,7 +132,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
       verification: { expiredKeys: 'refuse' },
       trustedExportKeys: ['/keys.asc'],
       freshness: { versions: '1m' },
-      archives: { maxArchiveSize: '1GB', recheckAfter: '1h' },
+      archives: { maxArchiveSize: '1GB', keepLfsPointers: ['acme/demo/aws'], recheckAfter: '1h' },
       verify: { rate: '1MB' },
       listen: { trustedProxies: ['10.0.0.0/8'] },
       admin: { token: 'a', tokens: { a: { sha256, role: 'read' } } },

@@ -10,6 +10,7 @@ export const STUB_SOURCES: AllowedUpstreamSources = {
   isSealed: () => false,
   canFetch: () => true,
   isPublicOnly: () => false,
+  keepsLfsPointers: () => false,
   urlOf: noop,
   parentOf: undefined,
 }

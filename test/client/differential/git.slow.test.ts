@@ -60,7 +60,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   let large: TestGitRepository
 
   beforeAll(async () => {
-    world = await ExecComparisonFixture.open({ policy: POLICY })
+    world = await ExecComparisonFixture.open({ policy: POLICY, archives: { keepLfsPointers: ['*/acme/large/aws'] } })
     laptop = await world.addUser(client)
     const { stage } = world
     const paths: string[] = []
@@ -97,7 +97,6 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       stage.origin.serveGit(`acme/${name}`, { path: repository.path, lfsObject: ARCHIVE })
       return repository
     }
-    // The mirror's archive keeps the pointer of a picture.
     large = await publishWithLfs('large', 'diagram.png')
     await publishWithLfs('function', 'code.zip')
 
@@ -221,7 +220,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     return laptop.project({ 'main.tf': formatModuleCalls({ first: call, second: call }) })
   }
 
-  test.runIf(hasPrograms('git-lfs'))('needs no origin for the LFS files that a registry module may read', async () => {
+  test.runIf(hasPrograms('git-lfs'))('needs no origin for the LFS files of a registry module', async () => {
     const script = `export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo; ${name} get >&2`
     const command = ['sh', '-ec', `${script}; cat .terraform/modules/first/code.zip`]
     const { stdout, stderr } = await laptop.exec(command, { cwd: await callRegistryModule('function') })
@@ -230,7 +229,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   })
 
   test.runIf(hasPrograms('git-lfs'))(
-    'gets the other LFS files of a registry module, or warns that it cannot',
+    'gets the LFS files of a registry module whose pointers the mirror keeps, or warns that it cannot',
     async () => {
       const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo'
       const cwd = await callRegistryModule('large')

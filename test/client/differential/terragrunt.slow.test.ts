@@ -31,6 +31,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     const config = {
       origins: { [REGISTRY_HOST]: { token: TOKEN } },
       policy: { modules: { exclude: [`${TOFU}/acme/banned/*`] } },
+      archives: { keepLfsPointers: [`${TOFU}/acme/large/aws`] },
     }
     world = await ExecComparisonFixture.open(config, {
       hosts: [REGISTRY_HOST, TERRAFORM, TOFU],

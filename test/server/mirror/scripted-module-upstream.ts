@@ -98,7 +98,7 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
           ? { kind: 'archive', digest: createHash('sha256').update(bytes).digest('hex') }
           : { kind: 'commit', commit: this.commit, moving: this.moving },
       files,
-      checkOut: beforeCheckOut && (() => beforeCheckOut().then(() => files)),
+      checkOut: beforeCheckOut && (() => beforeCheckOut().then(() => ({ files, fetchLfsFiles: undefined }))),
       notes: [],
       [Symbol.asyncDispose]: async () => undefined,
     }

@@ -105,7 +105,7 @@ describe.runIf(hasPrograms('git'))('a module that 1.6.1 stored without applying 
     await publishModules(testbed)
     await using mirror = await startUpgradedMirror(testbed)
     const { code, stdout } = await runAdminCommand(mirror, 'refresh', MODULE, TAG)
-    expect([code, stdout]).toEqual([1, expect.stringContaining('cached without applying its .gitattributes')])
+    expect([code, stdout]).toEqual([1, expect.stringContaining('the same commit, but cached with other')])
     expect(stdout).not.toContain('publisher')
     for (const version of [TAG, BRANCH]) {
       expect(await refresh(mirror, version)).toMatchObject({ outcome: 'changed', lacksCheckout: true })

@@ -59,21 +59,18 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
   afterAll(() => opened.disposeAsync())
   beforeEach(() => origin.reset())
 
-  test('has the files that it may read, fetches each object once, and keeps the other pointers', async () => {
+  test('has all files of a checkout, and fetches each object once', async () => {
     const kept = {
-      'diagram.png': LOST,
-      'examples/a/code.zip': LOST,
       'no-attribute.bin': LOST,
       'unset/code.zip': LOST,
       'damaged.zip': LOST.replace('size', 'length'),
     }
-    const replaced = { 'code.zip': POINTER, 'modules/a/logo.png': POINTER, 'examples/named.zip': POINTER }
+    const replaced = { 'code.zip': POINTER, 'modules/a/logo.png': POINTER, 'examples/a/code.zip': POINTER }
     const files = {
       ...RULE,
       ...kept,
       ...replaced,
       'unset/.gitattributes': '*.zip -filter\n',
-      'modules/a/main.tf': 'locals { a = [file("logo.png"), file("../../examples/named.zip")] }',
       'run.zip': { run: POINTER },
       'link.bin': { link: 'code.zip' },
       'empty.zip': formatLfsPointer(''),
@@ -89,20 +86,9 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
     expect(listLfsRequests().map(({ method }) => method)).toEqual(['POST', 'GET'])
   })
 
-  test('in a subdirectory does not need the files of its neighbors', async () => {
-    await serve('nested', { ...RULE, 'a/main.tf': '', 'a/code.zip': POINTER, 'b/code.zip': LOST })
-    expect(await install('nested', '//a')).toMatchObject({ 'a/code.zip': CODE, 'b/code.zip': LOST })
-  })
-
-  test('has the files that a configuration file in Git LFS names', async () => {
-    const configuration = 'locals { a = file("logo.png") }'
-    const files = { '.gitattributes': '*.tf filter=lfs\n*.png filter=lfs\n', 'logo.png': POINTER }
-    await serve(
-      'generated',
-      { ...files, 'main.tf': formatLfsPointer(configuration) },
-      { lfsObject: [CODE, configuration] },
-    )
-    expect(await install('generated')).toMatchObject({ 'main.tf': configuration, 'logo.png': CODE })
+  test('in a subdirectory has the files of its neighbors too', async () => {
+    await serve('nested', { ...RULE, 'a/main.tf': '', 'b/code.zip': POINTER })
+    expect(await install('nested', '//a')).toMatchObject({ 'b/code.zip': CODE })
   })
 
   test('follows the server and the patterns in its .lfsconfig', async () => {
@@ -117,9 +103,9 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
     expect(await install('configured')).toMatchObject({ ...kept, 'in/deep/code.zip': CODE })
   })
 
-  test('installs despite an .lfsconfig that cannot be parsed, if that is a link or no object is needed', async () => {
-    await serve('unneeded', { ...RULE, 'diagram.png': LOST, '.lfsconfig': '[lfs' })
-    expect(await install('unneeded')).toMatchObject({ 'diagram.png': LOST })
+  test('installs despite an .lfsconfig that cannot be parsed, if that is a link or there is no pointer', async () => {
+    await serve('unneeded', { ...RULE, 'diagram.png': CODE, '.lfsconfig': '[lfs' })
+    expect(await install('unneeded')).toMatchObject({ 'diagram.png': CODE })
     await serve('linked', { ...RULE, 'code.zip': POINTER, 'etc/lfs': '', '.lfsconfig': { link: 'etc/lfs' } })
     expect(await install('linked')).toMatchObject({ 'code.zip': CODE })
   })
@@ -160,14 +146,17 @@ describe.runIf(findGitHttpBackend())('a registry module with files in Git LFS', 
     ['huge', () => ({ 'code.zip': POINTER.replace(/size \d+/, 'size 99000000000') }), 'archives.maxArchiveSize'],
     ['extended', () => ({ 'code.zip': POINTER.replace('oid', `ext-0-a sha256:${'a'.repeat(64)}\noid`) }), 'extension'],
     ['misconfigured', () => ({ 'code.zip': POINTER, '.lfsconfig': '[lfs' }), 'cannot parse its .lfsconfig'],
+    ['relative', () => ({ 'code.zip': POINTER, '.lfsconfig': '[lfs]\nurl = ../lfs' }), 'without an https or ssh URL'],
     [
       'internal',
       () => ({ 'code.zip': POINTER, '.lfsconfig': `[lfs]\nurl = ${origin.url('cdn.example.test')}lfs\n` }),
       'Refused to connect',
     ],
-  ])('is rejected before any request if it is %s', async (name, listFiles, reason) => {
+  ])('is rejected before any request if it is %s, and the error names the setting', async (name, listFiles, reason) => {
     await serve(name, { ...RULE, ...listFiles() })
-    expect(await requestFailure(name)).toContain(reason)
+    const error = await requestFailure(name)
+    expect(error).toContain(reason)
+    expect(error).toContain(`archives.keepLfsPointers: ["${REGISTRY_HOST}/acme/${name}/aws"]`)
     expect(listLfsRequests()).toEqual([])
   })
 

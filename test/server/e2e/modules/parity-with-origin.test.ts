@@ -32,11 +32,16 @@ import { hasPrograms } from '../../../prerequisites.ts'
  */
 
 /** What `git lfs install` configures. */
-const GIT_LFS_ENV = {
+const GIT_LFS_ENV: Record<string, string> = {
   GIT_CONFIG_COUNT: '1',
   GIT_CONFIG_KEY_0: 'filter.lfs.process',
   GIT_CONFIG_VALUE_0: 'git-lfs filter-process',
 }
+
+const DEEP_DIRECTORY = Array.from({ length: 10 }, () => 'd'.repeat(99)).join('/')
+const LFS_ARCHIVES = ['code.zip', 'test/fixtures/code.zip', 'examples/full/code.zip', `${DEEP_DIRECTORY}/code.zip`]
+/** They are read through a variable, by a template, by another program, and never. */
+const LFS_PICTURES = ['site/logo.png', 'img/logo.png', 'app/static/logo.png', 'docs/diagram.png']
 
 let opened: AsyncDisposableStack
 let origin: TestOrigin
@@ -45,15 +50,16 @@ let mirror: TestMirror
 beforeAll(async () => {
   opened = new AsyncDisposableStack()
   origin = opened.use(await startOrigin())
+  const origins = { [REGISTRY_HOST]: { allowPrivateAddresses: true } }
   mirror = opened.use(
-    await startMirror({ origin, config: { origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } } } }),
+    await startMirror({ origin, config: { origins, archives: { keepLfsPointers: ['*/acme/listed/aws'] } } }),
   )
 })
 afterAll(() => opened.disposeAsync())
 
-function createWorkspace(calls: Record<string, TestModuleCall>, route: 'direct' | 'mirror') {
+function createWorkspace(calls: Record<string, TestModuleCall>, route: 'direct' | 'mirror', gitEnv = GIT_LFS_ENV) {
   if (route === 'mirror') return createModuleWorkspace(mirror, calls)
-  const env = { ...GIT_LFS_ENV, GIT_SSL_CAINFO: join(mirror.directory, 'origin-ca.pem') }
+  const env = { ...gitEnv, GIT_SSL_CAINFO: join(mirror.directory, 'origin-ca.pem') }
   return createModuleWorkspace(
     { ...mirror, caPem: origin.caPem },
     calls,
@@ -187,20 +193,31 @@ open('padded.zip', 'ab').write(bytes(900))`
   })
 
   test.runIf(hasPrograms('git-lfs'))(
-    'installs the files of the origin through a mirror, its sidecar and a sealed mirror, except for a picture in Git LFS',
+    'installs the files of the origin through a mirror, its sidecar and a sealed mirror',
     async () => {
       const [code, picture] = ['the code\n', 'the picture\n']
       await using lfs = await TestGitRepository.create()
       await lfs.commit(
         {
           '.gitattributes': '*.zip filter=lfs -text\n*.png filter=lfs -text\n',
-          'main.tf': `locals { hash = filesha256("\${path.module}/code.zip") }\n`,
-          'code.zip': formatLfsPointer(code),
-          'diagram.png': formatLfsPointer(picture),
+          'main.tf': `variable "directory" { default = "site" }
+module "deep" { source = "./${DEEP_DIRECTORY}" }
+output "code" { value = filesha256("\${path.module}/code.zip") }
+output "files" { value = fileset("\${path.module}/\${var.directory}", "**") }
+output "page" { value = templatefile("\${path.module}/page.tftpl", { top = path.module }) }
+resource "terraform_data" "image" {
+  provisioner "local-exec" { command = "docker build app" }
+}
+`,
+          'page.tftpl': `\${filebase64("\${top}/img/logo.png")}\n`,
+          [`${DEEP_DIRECTORY}/main.tf`]: '',
+          'examples/full/main.tf': '',
+          ...Object.fromEntries(LFS_ARCHIVES.map((path) => [path, formatLfsPointer(code)])),
+          ...Object.fromEntries(LFS_PICTURES.map((path) => [path, formatLfsPointer(picture)])),
         },
         { tag: 'v1' },
       )
-      origin.serveGit('acme/lfs', { path: lfs.path, lfsObject: [code, picture] })
+      origin.serveGit('acme/lfs', { path: lfs.path, lfsObject: [code, picture], lfsLinkUser: 'acme' })
       await using attributes = await TestGitRepository.create()
       await attributes.commit(
         {
@@ -237,26 +254,38 @@ open('padded.zip', 'ab').write(bytes(900))`
 
       const direct = await installFiles(createWorkspace(calls, 'direct'))
       expect(direct).toMatchObject({
-        'lfs/code.zip': { bytes: code },
-        'lfs/diagram.png': { bytes: picture },
+        ...Object.fromEntries(LFS_ARCHIVES.map((path) => [`lfs/${path}`, { bytes: code }])),
+        ...Object.fromEntries(LFS_PICTURES.map((path) => [`lfs/${path}`, { bytes: picture }])),
         'attributes/setup.ps1': { bytes: 'one\r\ntwo\r\n' },
         'attributes/run.sh': { bytes: expect.stringMatching(/Id: [0-9a-f]{40}/), isExecutable: true },
         'sparse/bin/run': { bytes: `${'ab'.padEnd(1_024, '\0')}cde`.padEnd(2_000, '\0'), isExecutable: true },
       })
-      const expected = { ...direct, 'lfs/diagram.png': { bytes: formatLfsPointer(picture), isExecutable: false } }
       const installFrom = (server: TestMirror) => installFiles(createModuleWorkspace(server, calls))
-      expect(await installFrom(mirror), 'host blocks').toEqual(expected)
+      expect(await installFrom(mirror), 'host blocks').toEqual(direct)
 
       await using sidecar = await startSidecarOf(mirror, REGISTRY_HOST)
-      expect(await installFrom(sidecar), 'a sidecar').toEqual(expected)
+      expect(await installFrom(sidecar), 'a sidecar').toEqual(direct)
 
       await using sealed = await startMirror({ origin, config: { mode: 'sealed' } })
       const file = join(directory.path, 'export.tar')
       expect(await run(mirror, 'export', file)).toMatchObject({ code: 0 })
       expect(await run(sealed, 'import', file)).toMatchObject({ code: 0 })
-      expect(await installFrom(sealed), 'a sealed mirror').toEqual(expected)
+      expect(await installFrom(sealed), 'a sealed mirror').toEqual(direct)
     },
   )
+
+  test('without Git LFS installs the same files as a mirror that keeps the pointers', async () => {
+    await using repository = await TestGitRepository.create()
+    const files = { 'main.tf': '', 'setup.ps1': 'one\n', 'test/fixtures/code.zip': formatLfsPointer('out of reach') }
+    const attributes = '*.zip filter=lfs -text\n*.ps1 text eol=crlf\n'
+    await repository.commit({ ...files, '.gitattributes': attributes }, { tag: 'v1' })
+    origin.serveGit('acme/listed', { path: repository.path })
+    const location = `git::${origin.url()}git/acme/listed.git?ref=v1`
+    origin.publishModule({ module: 'acme/listed/aws', version: '1.0.0', location })
+    const calls = { listed: { source: `${REGISTRY_HOST}/acme/listed/aws` } }
+    const direct = await installFiles(createWorkspace(calls, 'direct', { GIT_LFS_SKIP_SMUDGE: '1' }))
+    expect(await installFiles(createWorkspace(calls, 'mirror'))).toEqual(direct)
+  })
 })
 
 test("a sealed mirror lists imported builds of a module version in the origin's order, with the same files", async () => {

@@ -10,52 +10,23 @@ const RULE = { '.gitattributes': '*.zip filter=lfs\n*.png filter=lfs\n', '.lfsco
 const airGap = new AirGapTestbed()
 const warm = (...args: string[]) => runAdminCommand(airGap.online, 'warm', ...args)
 
-async function publishModule(name: string, files: Record<string, string>, { version = '1.0.0', directory = '' } = {}) {
+async function publishModule(name: string, files: Record<string, string>, { version = '1.0.0' } = {}) {
   await airGap.testbed.publish(`${name}-${version}`, { 'main.tf': '', ...files })
-  const location = `${getGitItemName(`${name}-${version}`)}.git${directory}?ref=v1.0.0`
+  const location = `${getGitItemName(`${name}-${version}`)}.git?ref=v1.0.0`
   airGap.testbed.origin.publishModule({ module: `acme/${name}/aws`, version, location })
   return `${REGISTRY_HOST}/acme/${name}/aws`
 }
 
 describe.runIf(findGitHttpBackend())('registry modules', () => {
   test('a Git LFS pointer fails a strict warm, cached or not, unless GIT_LFS_SKIP_SMUDGE is set', async () => {
-    const source = await publishModule('function', { ...RULE, 'a.png': POINTER, 'code.zip': POINTER })
+    const source = await publishModule('function', { ...RULE, 'examples/a.png': POINTER })
     const root = await airGap.write({ 'main.tf': `module "a" { source = "${source}" }` })
-    const stdout = expect.stringContaining(`main.tf:1: ${source} 1.0.0 has files in Git LFS, such as code.zip`)
+    const stdout = expect.stringContaining(`main.tf:1: ${source} 1.0.0 has files in Git LFS, such as examples/a.png`)
     expect(await warm(root, '--no-strict')).toMatchObject({ code: 0, stdout })
     for (const flag of ['--quiet', '--dry-run', '--no-follow-modules'])
       expect(await warm(root, flag), flag).toMatchObject({ code: 1, stdout })
     expect((await warm(root, '--json')).stdout).toContain('"notCoveredCount":1,"pointerCount":1')
     expect(await airGap.run('warm', root, '--env', 'GIT_LFS_SKIP_SMUDGE=1')).not.toContain('LFS')
-  })
-
-  test('a pointer outside the called directories, or a picture that no file names, is only a warning', async () => {
-    const files = {
-      ...RULE,
-      'top/main.tf': '',
-      'top/code/main.tf': '',
-      'top/code/code.zip': POINTER,
-      'top/co/main.tf': '',
-      'top/caller/main.tf': 'module "code" { source = "../code" }',
-      'top/documented/main.tf': '# ![](diagram.png)\nvariable "a" {\n  description = "See ./diagram.png"\n}',
-      'top/glob/main.tf': 'locals { icons = fileset(path.module, "*.svg") }',
-      'top/glob/icon.svg': POINTER,
-      'top/documented/diagram.png': POINTER,
-      'top/site/main.tf': `locals { logo = filebase64("\${path.module}/logo.png") }`,
-      'top/site/logo.png': POINTER,
-    }
-    const source = await publishModule('many', files, { directory: '//top' })
-    const stdout = expect.stringContaining('Git LFS')
-    for (const [directory, code] of Object.entries({ code: 1, co: 0, caller: 1, documented: 0, site: 1, glob: 1 }))
-      expect(await warm(`--module=${source}//${directory}`), directory).toMatchObject({ code, stdout })
-  })
-
-  test('a pointer in an example is only a warning, unless that example is called', async () => {
-    const example = { 'examples/full/main.tf': 'locals { a = file("code.zip") }', 'examples/full/code.zip': POINTER }
-    const source = await publishModule('example', { ...RULE, ...example })
-    const stdout = expect.stringContaining('Git LFS, such as examples/full/code.zip')
-    expect(await warm('--pin=example', source)).toMatchObject({ code: 0, stdout })
-    expect(await warm(`--module=${source}//examples/full`)).toMatchObject({ code: 1, stdout })
   })
 
   test.each([

@@ -44,7 +44,7 @@ async function checkOut(
   try {
     await using tree = await openGitModule(repository.source(), work.path, options)
     const found: Record<string, string> = {}
-    for (const [path, file] of (await tree.checkOut?.()) ?? tree.files) {
+    for (const [path, file] of ((await tree.checkOut?.()) ?? tree).files) {
       const bytes = await buffer(file.read())
       expect(bytes.length, path).toBe(file.size)
       found[path] = bytes.toString('latin1')

@@ -1,6 +1,5 @@
 import { type BasicAuthLogin, findUrlLogin } from '../../../../base/net/basic-auth.ts'
 import type { GitModuleSource } from '../../../../terraform/protocol/module-source.ts'
-import { invalidUpstreamResponseError } from '../../http/upstream-errors.ts'
 
 /** The Git LFS server of a repository. */
 export interface LfsEndpoint {
@@ -14,16 +13,11 @@ const SCP_LIKE = /^(?:[^@/:]+@)?([^@/:]+):(?!\/\/)\/?(.*)$/
 
 /**
  * Finds the server as Git LFS does, but uses https where that would ask an ssh server. `configured` is the URL in
- * `.lfsconfig`. The location's login stays with the location's host.
- * @throws MirrorError `UPSTREAM_INVALID` if `configured` is no URL
+ * `.lfsconfig`. The location's login stays with the location's host. Undefined if `configured` is no URL.
  */
-export function findLfsEndpoint(source: GitModuleSource, configured: string | undefined): LfsEndpoint {
+export function findLfsEndpoint(source: GitModuleSource, configured: string | undefined): LfsEndpoint | undefined {
   const server = configured === undefined ? toDefaultServer(source.url) : parseConfiguredServer(configured)
-  if (server === undefined) {
-    const reason =
-      "its .lfsconfig names a Git LFS server without an https or ssh URL; ask the module's authors to fix that"
-    throw invalidUpstreamResponseError(source.url, reason)
-  }
+  if (server === undefined) return undefined
   const site = server.protocol === 'ssh:' ? `https://${server.hostname}` : `${server.protocol}//${server.host}`
   const url = new URL(`${site}${server.pathname.replace(/\/$/, '')}/objects/batch`)
   const inherited = url.origin === source.url.origin ? source.login : undefined

@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { inspect } from 'node:util'
 import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { parseHostPort } from '../../../../../src/base/net/host-port.ts'
 import { isWithdrawalError } from '../../../../../src/server/mirror/only-copies.ts'
 import { LfsClient } from '../../../../../src/server/upstream/git/lfs/lfs-client.ts'
 import type { OriginClientOptions } from '../../../../../src/server/upstream/http/origin-client.ts'
@@ -22,6 +23,7 @@ const TOKEN = 'planted-token'
 const BASIC = `Basic ${btoa(`x-access-token:${TOKEN}`)}`
 const WITH_TOKEN = { hosts: new Map([[TEST_ORIGIN_HOST, { token: TOKEN }]]) }
 const CONTENT = 'the file'
+const LAST_RESORT = 'do without it'
 
 type Handler = (request: IncomingMessage, response: ServerResponse) => boolean | ServerResponse | undefined
 
@@ -30,6 +32,7 @@ let server: RecordingHttpServer
 let store: RecordingHttpServer
 let contents: Map<string, string>
 let batches: number[]
+let maxBatch: number
 /** Adds to the batch response's entry for an object. */
 let describeObject: (oid: string) => object
 /** Returns something truthy if it has responded. */
@@ -43,6 +46,7 @@ async function respond(request: IncomingMessage, response: ServerResponse): Prom
   }
   const { objects } = (await json(request)) as { objects: { oid: string }[] }
   batches.push(objects.length)
+  if (objects.length > maxBatch) return void response.writeHead(413).end()
   response.end(JSON.stringify({ objects: objects.map(({ oid }) => ({ oid, ...describeObject(oid) })) }))
 }
 
@@ -59,6 +63,7 @@ beforeEach(() => {
   server.requests.length = 0
   store.requests.length = 0
   batches = []
+  maxBatch = 100
   describeObject = (oid) => linkTo(`${SITE}/${oid}`)
   intercept = () => false
 })
@@ -75,7 +80,7 @@ async function download(texts = [CONTENT], options: Partial<OriginClientOptions>
   }))
   const endpoint = { url: new URL(`${SITE}/lfs/objects/batch`), login: undefined }
   const parts = { client, credentials: options.hosts ?? new Map(), signal: AbortSignal.timeout(60_000) }
-  await new LfsClient(endpoint, parts).download(downloads)
+  await new LfsClient(endpoint, { ...parts, lastResort: LAST_RESORT }).download(downloads)
   return await Promise.all(downloads.map(({ file }) => readFile(file, 'utf8')))
 }
 
@@ -85,6 +90,24 @@ test('objects arrive in batches of at most 100, even if they look like web pages
   expect(batches).toEqual([100, 1])
   const type = 'application/vnd.git-lfs+json'
   expect(server.requests[0]?.headers).toMatchObject({ accept: type, 'content-type': type })
+})
+
+test('a batch that the server finds too large is halved, down to one object', async () => {
+  const texts = ['a', 'b', 'c', 'd', 'e']
+  maxBatch = 2
+  expect(await download(texts)).toEqual(texts)
+  expect(batches).toEqual([5, 3, 2, 1, 2])
+  maxBatch = 0
+  await expect(download(texts)).rejects.toThrow('status 413')
+})
+
+test.each([
+  ['acme', BASIC],
+  ['acme:own', `Basic ${btoa('acme:own')}`],
+])('a link with the user %s is followed', async (user, login) => {
+  describeObject = (oid) => linkTo(`https://${user}@${TEST_ORIGIN_HOST}/${oid}`)
+  expect(await download([CONTENT], WITH_TOKEN)).toEqual([CONTENT])
+  expect(listLogins(server)).toEqual([BASIC, login])
 })
 
 test.each([
@@ -170,6 +193,39 @@ test.each<[string, Handler, string, string]>([
   expect([error.code, isWithdrawalError(error)]).toEqual([code, false])
   expect(error.message).toContain('cannot fetch "code.zip" from Git LFS')
   expect(error.message).toContain(advice)
+})
+
+test.each<[string, boolean, Handler]>([
+  ['a denial', true, onMethod('POST', 401)],
+  ['a used-up quota', true, onMethod('POST', 403)],
+  ['a used-up bandwidth', true, onMethod('POST', 509)],
+  ['a missing object', true, batchOf({ error: { code: 404 } })],
+  ['other bytes', true, onMethod('GET', 200, 'THE FILE')],
+  ['a link that the mirror must not follow', true, batchOf(linkTo(`http://${TEST_ORIGIN_HOST}/`))],
+  ['an outage of the server', false, onMethod('POST', 503)],
+  ['an outage of a link', false, onMethod('GET', 500)],
+  ['a limited object', false, batchOf({ error: { code: 429 } })],
+  ['a web page', false, onMethod('POST', 200, '<html>')],
+  ['a lost connection', false, (_, response) => response.destroy()],
+])('the error for %s offers the last resort: %s', async (_, isOffered, handler) => {
+  intercept = handler
+  const { message } = await catchMirrorError(download())
+  expect(message.endsWith(LAST_RESORT), message).toBe(isOffered)
+})
+
+test('a used-up quota is reported as such, even if the server rejects another form of the login', async () => {
+  intercept = (request, response) =>
+    onMethod('POST', request.headers.authorization === BASIC ? 401 : 403, '{"message":"over quota"}')(request, response)
+  const { message } = await catchMirrorError(download([CONTENT], WITH_TOKEN))
+  expect(message).toMatch(new RegExp(`status 403: over quota; ${LAST_RESORT}$`))
+})
+
+test('a used-up quota does not blame a withheld login', async () => {
+  intercept = onMethod('POST', 403, '{"message":"over quota"}')
+  const hosts = new Map([[parseHostPort(TEST_ORIGIN_HOST), { token: TOKEN }]])
+  const withheld = { hosts, setting: '', remedy: '', note: '; a login is withheld' }
+  const { message } = await catchMirrorError(download([CONTENT], { withheld }))
+  expect(message).toMatch(new RegExp(`status 403: over quota; ${LAST_RESORT}$`))
 })
 
 test.each([

@@ -14,15 +14,15 @@ test.each([
   ['https://git.test/a/b', 'ssh://git@lfs.test:2222/c/d', 'https://lfs.test/c/d.git/info/lfs'],
   ['https://git.test/a/b', 'git@lfs.test:c/d.git', 'https://lfs.test/c/d.git/info/lfs'],
 ])('the server of %s with the setting %s is %s', (source, configured, server) => {
-  expect(find(source, configured).url.href).toBe(`${server}/objects/batch`)
+  expect(find(source, configured)?.url.href).toBe(`${server}/objects/batch`)
 })
 
 test.each(['file:///srv/lfs', '../lfs', 'git://lfs.test/a', 'https://'])('the setting %s is rejected', (configured) => {
-  expect(() => find('https://git.test/a/b', configured)).toThrow('.lfsconfig names a Git LFS server without')
+  expect(find('https://git.test/a/b', configured)).toBeUndefined()
 })
 
 test("a location's login does not follow .lfsconfig to another host, port or scheme", () => {
-  const findPassword = (configured?: string) => find('https://me:own@git.test/a/b', configured).login?.password
+  const findPassword = (configured?: string) => find('https://me:own@git.test/a/b', configured)?.login?.password
   expect([undefined, 'https://git.test/lfs'].map(findPassword)).toEqual(['own', 'own'])
   for (const other of ['https://lfs.test/a', 'https://git.test:8443/a', 'http://git.test/a'])
     expect(findPassword(other)).toBeUndefined()
