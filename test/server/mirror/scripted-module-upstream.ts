@@ -48,6 +48,8 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
   beforeOpen: (signal: AbortSignal) => Promise<void> = async () => undefined
   /** If set, the files need a checkout, which changes nothing. */
   beforeCheckOut: (() => Promise<void>) | undefined
+  /** If set, that checkout has files in Git LFS. */
+  beforeLfsFiles: (() => Promise<void>) | undefined
   /** Runs before each other response. */
   beforeMetadata: (signal: AbortSignal) => Promise<void> = async () => undefined
   opened = 0
@@ -91,14 +93,15 @@ export class ScriptedModuleUpstream implements ModuleUpstream {
       yield bytes
     }
     const files = new Map([[this.path, { size: bytes.length, executable: false, read }]])
-    const { beforeCheckOut } = this
+    const { beforeCheckOut, beforeLfsFiles } = this
+    const fetchLfsFiles = beforeLfsFiles && (() => beforeLfsFiles().then(() => files))
     return {
       revision:
         this.commit === undefined
           ? { kind: 'archive', digest: createHash('sha256').update(bytes).digest('hex') }
           : { kind: 'commit', commit: this.commit, moving: this.moving },
       files,
-      checkOut: beforeCheckOut && (() => beforeCheckOut().then(() => ({ files, fetchLfsFiles: undefined }))),
+      checkOut: beforeCheckOut && (() => beforeCheckOut().then(() => ({ files, fetchLfsFiles }))),
       notes: [],
       [Symbol.asyncDispose]: async () => undefined,
     }

@@ -121,7 +121,7 @@ describe('the health of a download host', () => {
   })
 })
 
-describe.each(['checksums', 'signature', 'archive', 'archive body', 'git module', 'checkout'] as const)(
+describe.each(['checksums', 'signature', 'archive', 'archive body', 'git module', 'checkout', 'LFS'] as const)(
   'a download of the kind "%s"',
   (kind) => {
     let key: OriginSigningKey
@@ -148,17 +148,18 @@ describe.each(['checksums', 'signature', 'archive', 'archive body', 'git module'
       const request = { signal, hops: [] }
       const recorder = tracker.getRecorder(address.hostname)
       const fail = async () => (error === undefined ? undefined : Promise.reject(error))
-      if (kind === 'git module' || kind === 'checkout') {
+      if (kind === 'git module' || kind === 'checkout' || kind === 'LFS') {
         const location = `git::https://${HOST}/acme/${name}.git?ref=${platform}`
         const source = Object.assign(
           new ScriptedModuleUpstream(),
           { location },
-          { [kind === 'checkout' ? 'beforeCheckOut' : 'beforeOpen']: fail },
+          kind === 'LFS' && { beforeCheckOut: async () => undefined },
+          { [{ 'git module': 'beforeOpen', checkout: 'beforeCheckOut', LFS: 'beforeLfsFiles' }[kind]]: fail },
         )
         const modules = trackModuleUpstreamHealth(source, recorder)
         const located = await modules.locate(createAcmeModuleId(name).address, '1.0.0', request)
         await using tree = await modules.open(located, request).catch(() => undefined)
-        return void (await Promise.allSettled([tree?.checkOut?.()]))
+        return void (await Promise.allSettled([tree?.checkOut?.().then(({ fetchLfsFiles }) => fetchLfsFiles?.(''))]))
       }
       const registry = new ScriptedProviderUpstream()
       await registry.publish('1.0.0', { key })
