@@ -35,7 +35,7 @@ export function sharedBucketSectionSchema(path: FilePathSchema) {
     key: keys().meta({
       kind: 'text, or a list',
       description:
-        'Signs the records in the bucket. It must be the same on all replicas. `terramirror token --key` prints one. In a list, the first key signs and all verify.',
+        'Signs the records in the bucket, and encrypts the requests of jobs. It must be the same on all replicas. `terramirror token --key` prints one. In a list, the first key signs and all verify.',
       example: 'at-least-32-random-characters-from-a-secret',
     }),
     azure: azureSectionSchema().exactOptional().describe('Uses Azure Blob Storage instead of S3.'),

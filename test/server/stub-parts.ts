@@ -70,7 +70,9 @@ export const STUB_WARMER_PARTS = {
   findWarmRole: noop,
   findPolicyView: noop,
   findHiddenReason: asyncNoop,
-  pinSets: { putResult: asyncNoop },
+  pinSets: { putResult: asyncNoop, putFailure: asyncNoop },
 }
+
+export const loadStubJobSecrets = async () => ['the secret of the jobs in these tests'] as const
 
 export const STUB_JOB_OBSERVER: JobObserver = { jobStateChanged: noop, jobItemSettled: noop }

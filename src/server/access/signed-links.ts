@@ -1,6 +1,5 @@
-import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
+import { createHmac, hash, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
-import { AtomicWriteDirectory } from '../../base/files/atomic-write-directory.ts'
 import type { OidcTokenHolder } from '../../base/token-holder.ts'
 import { createFreshnessCheck } from '../mirror/freshness.ts'
 import type { LinkOrSessionOwner, SignedLinkSegment } from './caller-authenticator.ts'
@@ -14,8 +13,6 @@ const ROUNDING = 1 / 12
 /** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
 const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
 const REMEDY = 'run the command again to get a new one'
-const KEY_FILE = 'link-key'
-const MIN_KEY_LENGTH = 32
 
 export interface LinkSignerOptions {
   /** The first key signs; all are accepted. */
@@ -79,21 +76,6 @@ export class LinkSigner {
     }
     return { owner, holder: readLinkHolder(key, payload, file), assertScope }
   }
-}
-
-/**
- * The key in `stateDir/link-key`, so that links survive a restart. If the file is missing, a new key is written.
- * @throws MirrorError `CONFIGURATION` if the file contains no key; `STORAGE_FULL`, `STORAGE_FAILED`
- */
-export async function loadOrCreateLinkKey(stateDir: string): Promise<string> {
-  const directory = new AtomicWriteDirectory(stateDir, { mode: 0o700, content: 'the key of signed links is' })
-  const key = (await directory.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
-  if (key.length < MIN_KEY_LENGTH) {
-    const message = `${directory.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
-    throw new MirrorError('CONFIGURATION', message, { key: 'auth.linkKey' })
-  }
-  await directory.write(KEY_FILE, `${key}\n`, 0o600)
-  return key
 }
 
 function hashScope(scope: string): string {

@@ -82,7 +82,7 @@ export class SharedJobJournal implements Journal {
   }
 
   /**
-   * Deletes the first of the old chunks, because it has the job's request, which can contain secrets.
+   * Deletes the first of the old chunks, because it has the job's request, whose secrets should not outlive the job.
    * `FleetJobReader.prune` deletes the others, and that one too if it is left behind.
    */
   async replace(entries: Iterable<unknown>): Promise<void> {

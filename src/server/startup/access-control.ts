@@ -10,7 +10,7 @@ import { CredentialAuthenticator } from '../access/credential-authenticator.ts'
 import type { JwtVerifier } from '../access/jwt-verifier.ts'
 import type { OidcVerifierAndLoginFactory } from '../access/oidc-issuer-connector.ts'
 import { getApplicablePolicies, getImportedBanPolicies } from '../access/policies.ts'
-import { LinkSigner, loadOrCreateLinkKey } from '../access/signed-links.ts'
+import { LinkSigner } from '../access/signed-links.ts'
 import { SessionCookieSigner } from '../http/requests/sessions.ts'
 import { TrustedProxies } from '../http/requests/trusted-proxies.ts'
 import { NO_OP_FLEET } from '../mirror/no-op-fleet.ts'
@@ -243,13 +243,13 @@ export class AccessControl {
   }
 
   async #openAuth(auth: AuthConfig, config: Config): Promise<CallersFactory> {
-    const { now, log } = this.#infrastructure
-    const { stateDir, strictAccess: isStrict } = config
+    const { linkKeyFile, now, log } = this.#infrastructure
+    const { strictAccess: isStrict } = config
     const jwtVerifier =
       auth.identities.length === 0
         ? undefined
         : await (await this.#loadIssuers()).createVerifier(auth.identities, isStrict)
-    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await loadOrCreateLinkKey(stateDir)] as const)
+    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await linkKeyFile.load()] as const)
     const links = new LinkSigner({ keys, validForMs: auth.linksValidFor, now: this.#sharedNow })
     const browserLogin = jwtVerifier && (await (await this.#loadIssuers()).createBrowserLogin(auth, jwtVerifier))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])

@@ -1,5 +1,6 @@
 import { hostname } from 'node:os'
 import { describe, expect, test } from 'vitest'
+import { FleetKeyring } from '../../../src/server/store/bucket/fleet-keys.ts'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
@@ -17,7 +18,14 @@ import {
   publishWidgetProvider,
   waitForFinishedJob,
 } from './fleet-client.ts'
-import { LINUX_PLATFORM, NET_MODULE, publishNetModule, type TestFleet, WIDGET_PROVIDER } from './fleet-fixture.ts'
+import {
+  FLEET_SHARED_KEY,
+  LINUX_PLATFORM,
+  NET_MODULE,
+  publishNetModule,
+  type TestFleet,
+  WIDGET_PROVIDER,
+} from './fleet-fixture.ts'
 import { openFleetWithClock } from './fleet-with-clock.ts'
 import { startStalledWarmJob } from './jobs.suite.ts'
 
@@ -224,26 +232,64 @@ describe('jobs in a fleet', () => {
     return id
   }
 
-  async function hasPassword(fleet: TestFleet): Promise<boolean> {
+  const NEW_KEY = 'the-next-key-of-the-fleet-in-these-tests-0123456789'
+
+  async function isInBucket(fleet: TestFleet, text: string): Promise<boolean> {
     const texts = await Promise.all((await fleet.objects()).map((name) => fleet.read(name)))
-    return texts.some((text) => text.includes(PASSWORD))
+    return texts.some((each) => each.includes(text))
   }
 
-  test('posted variables never reach the bucket, and another replica finishes the job without them', async () => {
-    await using fleet = await openFleet()
+  const hasRequest = (fleet: TestFleet) => isInBucket(fleet, '"encrypted":')
+
+  /** Stops a replica during a warm that needs a posted variable, and returns the ID of the job. */
+  async function abandonJob(fleet: TestFleet, files: Record<string, string> = {}): Promise<string> {
     const owner = await fleet.start()
     publishNetModule(fleet.origin, '1.0.0')
+    await expectAdminSuccess(owner, 'PUT /pins/infra', { items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`] })
     const stuck = fleet.origin.fault({ when: ({ url }) => url.endsWith('net-1.0.0.zip'), times: 1 }, { hang: true })
-    const { id } = await expectAdminSuccess(owner, 'POST /warm', {
+    const { id } = await expectAdminSuccess(owner, 'POST /warm?wait=false', {
       configuration: {
-        'main.tf': `module "net" {\n  source = "${REGISTRY_HOST}/${NET_MODULE}"\n  version = var.release\n}\n`,
+        'main.tf': `module "net" {\n  source = "${REGISTRY_HOST}/${NET_MODULE}"\n  version = var.release\n} # ${PASSWORD}\n`,
         'terraform.tfvars': `release = "1.0.0"\npassword = "${PASSWORD}"\n`,
+        ...files,
       },
+      pin: 'infra',
     })
-    await expect.poll(() => stuck.hitCount).toBe(1)
+    await expect.poll(() => stuck.hitCount, { timeout: 60_000 }).toBe(1)
     await owner[Symbol.asyncDispose]()
-    expect(await hasPassword(fleet)).toBe(false)
-    expect(await waitForFinishedJob(await fleet.start(), id)).toMatchObject({ succeeded: true, outcomes: { done: 1 } })
+    return id
+  }
+
+  test('posted code is encrypted in the bucket, and another replica finishes the job, also while the key is rotated', async () => {
+    await using fleet = await openFleet()
+    const id = await abandonJob(fleet)
+    expect([await hasRequest(fleet), await isInBucket(fleet, PASSWORD)]).toEqual([true, false])
+    const successor = await fleet.start({ shared: { key: [NEW_KEY, FLEET_SHARED_KEY] } })
+    expect(await waitForFinishedJob(successor, id)).toMatchObject({ succeeded: true, outcomes: { done: 1 } })
+  })
+
+  test('a job that outlasts the rotation of its key fails, and its pin set becomes incomplete', async () => {
+    await using fleet = await openFleet()
+    const id = await abandonJob(fleet)
+    // As `verify` does, but without a replica that would take over the job.
+    const keys = new FleetKeyring([NEW_KEY, FLEET_SHARED_KEY])
+    for (const name of await fleet.objects()) {
+      const payload = keys.verify(name, await fleet.read(name))
+      if (payload !== undefined) await fleet.overwrite(name, keys.sign(name, payload))
+    }
+    const successor = await fleet.start({ shared: { key: NEW_KEY } })
+    expect((await waitForFinishedJob(successor, id)).reason).toContain('run the job again')
+    expect(await expectAdminSuccess(successor, 'GET /pins/infra')).toMatchObject({
+      items: [`${REGISTRY_HOST}/${WIDGET_PROVIDER}`],
+      incomplete: `job ${id} did not finish`,
+    })
+  })
+
+  test('another replica finishes a job whose request has the largest size', { timeout: 120_000 }, async () => {
+    await using fleet = await openFleet()
+    const files = Array.from({ length: 32 }, (_, n) => [`data/${n}.txt`, 'x'.repeat(999_000)])
+    const id = await abandonJob(fleet, Object.fromEntries(files))
+    expect(await waitForFinishedJob(await fleet.start(), id)).toMatchObject({ succeeded: true })
   })
 
   test('a replica that stops right after a job leaves no request in the bucket', async () => {
@@ -251,7 +297,7 @@ describe('jobs in a fleet', () => {
     const owner = await fleet.start({ shared: { syncEvery: '1h' } })
     await runLargeJob(owner)
     await owner[Symbol.asyncDispose]()
-    expect(await hasPassword(fleet)).toBe(false)
+    expect(await hasRequest(fleet)).toBe(false)
   })
 
   test("a request that its replica could not delete is deleted by another, which keeps the job's items", async () => {
@@ -259,9 +305,9 @@ describe('jobs in a fleet', () => {
     const owner = await fleet.start({ fault: (request) => (request.startsWith('DELETE journals/') ? 403 : undefined) })
     const id = await runLargeJob(owner)
     await owner[Symbol.asyncDispose]()
-    expect(await hasPassword(fleet)).toBe(true)
+    expect(await hasRequest(fleet)).toBe(true)
     const other = await fleet.start()
-    await expect.poll(() => hasPassword(fleet)).toBe(false)
+    await expect.poll(() => hasRequest(fleet)).toBe(false)
     await expect.poll(() => fleet.objects('journals/')).toHaveLength(1)
     expect((await expectAdminSuccess(other, `GET /jobs/${id}?limit=500`)).items).toHaveLength(LARGE_JOB_ITEMS)
   })

@@ -49,7 +49,7 @@ export interface Bucket extends Disposable {
   now(): number
   /** For how many milliseconds requests have been made without any response; 0 if the last one got a response. */
   unresponsiveForMs(): number
-  /** A small object. Text beyond 32 MB is cut off. */
+  /** A small object. Text beyond 48 MB is cut off. */
   read(name: string): Promise<{ readonly text: string; readonly etag: string } | undefined>
   /**
    * Writes a small object if it still has the ETag `replaces`, or, without `replaces`, if it does not exist. Returns

@@ -2,7 +2,8 @@ import { PassThrough } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import type { Bucket, BucketObjectBody } from './bucket.ts'
 
-const MAX_TEXT_BYTES = 32_000_000
+/** The largest record is the encrypted request of a job: 32 MB, and a third more in base64. */
+const MAX_TEXT_BYTES = 48_000_000
 
 /** Receives a small object for `Bucket.read`. */
 export async function readBucketObjectText({ bytes, etag }: BucketObjectBody): Promise<{ text: string; etag: string }> {

@@ -180,7 +180,7 @@ export class DiskJournal implements SeekableJournal {
 
   async #write(batch: readonly PendingEntry[]): Promise<void> {
     const [first, second] = batch
-    // The request of a job can have 32 MB, so a single line is not copied.
+    // The request of a job can have 43 MB, so a single line is not copied.
     const bytes =
       first !== undefined && second === undefined ? first.line : Buffer.concat(batch.map(({ line }) => line))
     const isDurable = batch.some(({ durability }) => durability === 'durable')

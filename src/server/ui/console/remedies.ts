@@ -11,6 +11,7 @@ type OperatorErrorCode =
   | 'IMPORT_FAILED'
   | 'ITEM_NOT_FOUND'
   | 'JOB_CANCELLED'
+  | 'JOB_REQUEST_LOST'
   | 'JOB_UNFINISHED'
   | 'ROLE_INSUFFICIENT'
   | 'SIGN_IN_FAILED'

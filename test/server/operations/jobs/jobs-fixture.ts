@@ -9,7 +9,7 @@ import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../../
 import type { JobContext, JobHandler } from '../../../../src/server/operations/jobs/job-handler.ts'
 import { createRecordingLog, ManualClock } from '../../mirror/parts-fixture.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { STUB_JOB_OBSERVER } from '../../stub-parts.ts'
+import { loadStubJobSecrets, STUB_JOB_OBSERVER } from '../../stub-parts.ts'
 
 export const TestJobRequest = z.object({ items: z.array(z.string()) })
 export type TestJobRequest = z.infer<typeof TestJobRequest>
@@ -17,7 +17,7 @@ export type TestJobRequest = z.infer<typeof TestJobRequest>
 /** A job handler that calls `work` for each item name that has no outcome yet. */
 export function createTestJobHandler(
   work: (item: string, job: JobContext) => Promise<void>,
-  options: Partial<Pick<JobHandler<TestJobRequest>, 'kind' | 'accept'>> = {},
+  options: Partial<Pick<JobHandler<TestJobRequest>, 'kind' | 'accept' | 'skip' | 'fail'>> = {},
 ): JobHandler<TestJobRequest> {
   return {
     kind: 'warm',
@@ -46,6 +46,7 @@ export function createTestJobScheduler(
   const store = parts.store ?? new MemoryStateStore()
   const clientWork = parts.clientWork ?? new ForegroundOriginFetchCounter()
   const jobs = new BackgroundJobService({
+    loadSecrets: loadStubJobSecrets,
     observer: STUB_JOB_OBSERVER,
     now: clock.now,
     log,

@@ -24,6 +24,7 @@ beforeEach(async () => {
   fixture = createWarmFixture({
     isGone: (name) => evicted.some((provider) => name.startsWith(`${HOST}/acme/${provider} `)),
     pinSets: {
+      putFailure: (...args) => pins.putFailure(...args),
       async putResult(...args) {
         await beforePin()
         return await pins.putResult(...args)

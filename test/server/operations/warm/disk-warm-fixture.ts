@@ -4,7 +4,7 @@ import { loadConfig } from '../../../../src/config/load.ts'
 import { BackgroundJobService } from '../../../../src/server/operations/jobs/background-job-service.ts'
 import { CacheWarmer } from '../../../../src/server/operations/warm/warm.ts'
 import { assembleMirror } from '../../../../src/server/startup/assemble-mirror.ts'
-import { STUB_JOB_OBSERVER, STUB_WARMER_PARTS } from '../../stub-parts.ts'
+import { loadStubJobSecrets, STUB_JOB_OBSERVER, STUB_WARMER_PARTS } from '../../stub-parts.ts'
 
 /** A mirror's use cases with real directories and a real origin, but no listener. Disposing stops them cleanly. */
 export interface DiskWarmFixture extends AsyncDisposable {
@@ -19,6 +19,7 @@ export async function openDiskWarmFixture(directory: string, log: Log): Promise<
   const mirror = opened.use(await assembleMirror({ config, version: 'test', log }))
   const warm = new CacheWarmer({ ...STUB_WARMER_PARTS, ...mirror, defaultOrigin: config.defaultOrigin })
   const jobs = new BackgroundJobService({
+    loadSecrets: loadStubJobSecrets,
     observer: STUB_JOB_OBSERVER,
     store: mirror.state,
     clientWork: mirror.clientWork,

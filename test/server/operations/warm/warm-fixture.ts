@@ -40,7 +40,13 @@ import {
 } from '../../mirror/scripted-upstream.ts'
 import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
-import { STUB_CACHE_PARTS, STUB_JOB_OBSERVER, STUB_VERSION_LIST_PARTS, STUB_WARMER_PARTS } from '../../stub-parts.ts'
+import {
+  loadStubJobSecrets,
+  STUB_CACHE_PARTS,
+  STUB_JOB_OBSERVER,
+  STUB_VERSION_LIST_PARTS,
+  STUB_WARMER_PARTS,
+} from '../../stub-parts.ts'
 import { waitForJobEnd } from '../jobs/jobs-fixture.ts'
 
 const HOST = 'registry.example.test'
@@ -231,6 +237,7 @@ export function createWarmFixture(options: WarmFixtureOptions = {}) {
   })
   const store = options.store ?? new MemoryStateStore()
   const jobs = new BackgroundJobService({
+    loadSecrets: loadStubJobSecrets,
     observer: STUB_JOB_OBSERVER,
     store,
     clientWork: new ForegroundOriginFetchCounter(),
