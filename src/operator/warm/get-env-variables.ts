@@ -1,7 +1,7 @@
 import type { HclValue } from '../../terraform/hcl/value.ts'
 import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../../terraform/hcl/withheld-tf-var.ts'
 
-/** These choose the client and its registry, as `--for` does, and often name the mirror itself. */
+/** These choose the client and its registry, as `--for` does, so they count only if `get_env` has a default for one. */
 const CLIENT_SETTING = /^(?:TG_TF_PATH|TERRAGRUNT_TFPATH|TG_TF_DEFAULT_REGISTRY_HOST)$/
 /** No secret, and every pipeline exports some, such as `CI=true`. Withholding them would fail correct warms. */
 const SWITCH_VALUE = /^(?:true|false|0|1|)$/i
@@ -21,17 +21,18 @@ export class GetEnvVariables {
   readonly #denied = new Set<string>()
 
   constructor(exported: readonly (readonly [name: string, value: string])[]) {
-    this.#values = new Map(exported.filter(([name]) => !CLIENT_SETTING.test(name)))
+    this.#values = new Map(exported)
   }
 
   has(name: string): boolean {
-    return this.#values.has(name)
+    return this.#values.has(name) && !CLIENT_SETTING.test(name)
   }
 
   /** @throws HclNotConstantError if the value may be a secret */
   get(name: string, fallback: HclValue | undefined): string | undefined {
     const value = this.#values.get(name)
     if (value === undefined) return undefined
+    if (CLIENT_SETTING.test(name)) return fallback === undefined ? undefined : value
     this.#read.add(name)
     if (SWITCH_VALUE.test(value) || value === fallback) return value
     this.#denied.add(name)
@@ -43,11 +44,14 @@ export class GetEnvVariables {
     const calls = sentFiles.flatMap((text) => [...text.matchAll(GET_ENV_CALL)])
     const callsByName = Map.groupBy(calls, ([, name]) => name)
     const isSendable = (name: string, value: string) => {
+      if (value === '' || CLIENT_SETTING.test(name)) return true
       if (SWITCH_VALUE.test(value)) return this.#read.has(name) || callsByName.has(name)
       const isWrittenDefault = callsByName.get(name)?.some(([, , fallback]) => fallback === value)
       return isWrittenDefault && !this.#denied.has(name)
     }
-    const named = [...this.#values].filter(([name]) => name.length <= MAX_NAME_LENGTH || this.#read.has(name))
+    const named = [...this.#values]
+      .filter(([name]) => name.length <= MAX_NAME_LENGTH || this.#read.has(name))
+      .filter(([name]) => !CLIENT_SETTING.test(name) || callsByName.has(name))
     return Object.fromEntries(
       named.map(([name, value]) => [name, isSendable(name, value) ? value : WITHHELD_TF_VAR_VALUE]),
     )

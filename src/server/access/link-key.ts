@@ -26,7 +26,8 @@ export class LinkKeyFile {
   async #readOrCreate(): Promise<string> {
     const directory = this.#directory
     const key = (await directory.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
-    if (key.length < MIN_KEY_LENGTH) {
+    // A crash can leave a file of zeros, which would be a key that anyone knows.
+    if (key.length < MIN_KEY_LENGTH || key.includes('\0')) {
       const message = `${directory.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
       throw new MirrorError('CONFIGURATION', message, { key: 'auth.linkKey' })
     }

@@ -83,8 +83,11 @@ const TEST_SCHEMA: HclJsonBlockSchema = {
 export async function scanRootModule(
   directory: SourceDirectory,
   scan: RequirementScan,
-  given?: InputVariableLookup,
-  forced?: TypedVariableLookup,
+  {
+    given,
+    forced,
+    testDirectory,
+  }: { given?: InputVariableLookup; forced?: TypedVariableLookup; testDirectory?: string } = {},
 ): Promise<void> {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
@@ -102,7 +105,7 @@ export async function scanRootModule(
     const value = given?.(name)
     return value === undefined ? undefined : type.read(value)
   }
-  const tests = await readTests(directory, scan)
+  const tests = await readTests(directory, testDirectory ?? getTestDirectory(environment), scan)
   const merger = await mergeModuleFiles(directory, names, scan)
   // Only OpenTofu installs the providers that test files configure, and applies their versions to the root.
   for (const { file, body } of scan.client === 'tofu' ? tests : []) {
@@ -313,10 +316,11 @@ async function scanConfiguration(
 
 async function readTests(
   { tree, path }: SourceDirectory,
+  testDirectory: string,
   scan: RequirementScan,
 ): Promise<{ file: string; body: HclBody }[]> {
   const tests: { file: string; body: HclBody }[] = []
-  for (const directory of new Set([path, tree.resolve(path, getTestDirectory(tree.files.environment))])) {
+  for (const directory of new Set([path, tree.resolve(path, testDirectory)])) {
     for (const name of selectTerraformOrTofuFiles((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
       const file = joinSourceTreePath(directory, name)
       const body = parseScannedFileOrReport({ tree, path: file }, { ...scan, optional: true }, () =>

@@ -73,7 +73,10 @@ export function createHclModuleScope(
 
 /** `file` and `fileexists`, with paths relative to a directory, and the functions that decode what they read. */
 export function createHclFileFunctions({ tree, path: directory }: SourceDirectory): HclFunctionTable {
-  const resolve = (path: HclValue | undefined) => tree.resolve(directory, asHclString(path))
+  const resolve = (path: HclValue | undefined) => {
+    if (asHclString(path).startsWith('~')) throw new HclNotConstantError('it needs a file in a home directory')
+    return tree.resolve(directory, asHclString(path))
+  }
   return {
     ...createHclDecodeFunctions(tree.parsedTexts),
     file(path) {

@@ -15,7 +15,8 @@ export function findVarInTfCliArgsEnv(name: string, environment?: ReadonlyMap<st
   for (const { option, value } of listOptions(listInitArgsFromEnv(environment)).reverse()) {
     if (option === 'var-file')
       throw new HclNotConstantError(
-        `var.${name} may be set by -var-file, which is not read; add -var after that option`,
+        `var.${name} may be set by -var-file, which is not read`,
+        `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets, after any -var-file.`,
       )
     if (value === `${name}=${WITHHELD_TF_VAR_VALUE}`)
       throw new HclNotConstantError(
@@ -38,8 +39,8 @@ export function listInitArgsFromEnv(environment?: ReadonlyMap<string, string>): 
 }
 
 /** The directory with the test files that `init` reads besides those of the root itself, relative to the root. */
-export function getTestDirectory(environment?: ReadonlyMap<string, string>): string {
-  const options = listOptions(listInitArgsFromEnv(environment))
+export function getTestDirectory(environment?: ReadonlyMap<string, string>, args: readonly string[] = []): string {
+  const options = listOptions([...listInitArgsFromEnv(environment), ...args])
   return options.findLast(({ option }) => option === 'test-directory')?.value ?? DEFAULT_TEST_DIRECTORY
 }
 

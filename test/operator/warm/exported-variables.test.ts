@@ -406,3 +406,43 @@ test('a code file that is not posted is missing, because all code is posted', as
   const configuration = { 'main.tf': MAIN, 'terragrunt.hcl': unit }
   expect(await warmRequest({ configuration })).toEqual({ versions: ['2.0.0'], gaps: [] })
 })
+
+describe('what the mirror cannot see is never taken for absent', () => {
+  const unit = (text: string) => ({ 'main.tf': MAIN, 'terragrunt.hcl': text })
+
+  test.each<Texts>([{}, { '../tag.txt': '2.0.0' }])('a data file above a posted unit: %j', async (above) => {
+    const files = unit('inputs = { release = try(file(find_in_parent_folders("tag.txt")), "1.0.0") }')
+    expect(await warmRequest({ configuration: { ...files, ...above } })).toMatchObject({ versions: [] })
+  })
+
+  test('a file in the home directory', async () => {
+    const files = { 'main.tf': callNet('try(file("~/tag.txt"), "1.0.0")') }
+    expect(await warm(files, {})).toEqual({ versions: [], gaps: [expect.stringContaining('home directory')] })
+  })
+
+  test('a variable that chooses the client, if get_env reads it', async () => {
+    const files = unit('inputs = { release = get_env("TG_TF_PATH", "terraform") == "tofu" ? "2.0.0" : "1.0.0" }')
+    expect(await warm(files, { TG_TF_PATH: 'tofu' })).toEqual({ versions: ['2.0.0'], gaps: [] })
+  })
+
+  test.each(['arguments = ["-test-directory=it"]', 'env_vars = { TF_CLI_ARGS_init = "-test-directory=it" }'])(
+    'the tests that extra_arguments selects with %s',
+    async (setting) => {
+      const files = {
+        'main.tf': '',
+        'terragrunt.hcl': `terraform {\n  extra_arguments "a" {\n    commands = ["init"]\n    ${setting}\n  }\n}\n`,
+        'it/a.tftest.hcl': `run "a" {\n  module {\n    source = "${NET}"\n    version = "2.0.0"\n  }\n}\n`,
+      }
+      expect(await warm(files, {})).toEqual({ versions: ['2.0.0'], gaps: [] })
+    },
+  )
+})
+
+test.each(['TG_CONFIG', 'TG_SOURCE', 'TERRAGRUNT_SOURCE_MAP', 'TG_FEATURE', 'TF_CLI_ARGS'])(
+  'an empty %s, as CI exports for an unset value, changes nothing',
+  async (name) => {
+    const request = await send({ 'main.tf': MAIN, 'terragrunt.hcl': '' }, { [name]: '' })
+    expect(request.checkout?.environment?.[name]).toBe('')
+    expect(await warmRequest(request)).toEqual({ versions: ['1.0.0'], gaps: [] })
+  },
+)

@@ -12,10 +12,10 @@ test('concurrent first callers all get the key that is on the disk', async () =>
   expect(new Set(keys)).toEqual(new Set([written.trim()]))
 })
 
-test('a failure to load the key ends with its cause, without a restart', async () => {
+test.each(['', '\0'.repeat(44)])('a damaged key fails until it is deleted, without a restart: %j', async (text) => {
   await using state = await mkdtempDisposable(join(tmpdir(), 'link-key-'))
   const file = new LinkKeyFile(state.path)
-  await writeFile(join(state.path, 'link-key'), '')
+  await writeFile(join(state.path, 'link-key'), text)
   await expect(file.load()).rejects.toThrow('delete the file')
   await rm(join(state.path, 'link-key'))
   expect(await file.load()).toHaveLength(43)

@@ -5,6 +5,7 @@ import { vi } from 'vitest'
 import { readTarEntries } from '../../../src/base/files/tar.ts'
 import { silentLog } from '../../../src/base/log.ts'
 import type { Config } from '../../../src/config/schema.ts'
+import { LinkKeyFile } from '../../../src/server/access/link-key.ts'
 import { DiskSpaceLedger } from '../../../src/server/cache/space/space-ledger.ts'
 import * as inHouse from '../../../src/server/in-house/origin.ts'
 import type { createUnpublishOperation } from '../../../src/server/in-house/unpublishing.ts'
@@ -117,6 +118,7 @@ function replaceDisk({ records, blobs, metadata, state }: InMemoryDisk, watch: M
   const create = MemoryBlobStore.prototype.create.bind(blobs)
   blobs.create = async () => watch('incoming', await create(), ['commit'])
   blobs.localFile = async (digest) => (await blobs.stat(digest)) && { path: digest, ...nothingToClose }
+  vi.spyOn(LinkKeyFile.prototype, 'load').mockResolvedValue('k'.repeat(43))
   vi.spyOn(fileSystems, 'findCrossDeviceProblem').mockResolvedValue(undefined)
   vi.spyOn(dataDirectory, 'findEnclosingDataDirectory').mockResolvedValue(undefined)
   vi.spyOn(dataDirectory, 'openDataDirectory').mockImplementation(async ({ dataDir }) => ({

@@ -2,7 +2,8 @@ import type { ModuleFileTree } from '../../upstream/module-upstream.ts'
 import { followsBranch, isSameCommit } from './module-change.ts'
 import type { CachedModuleSnapshot } from './module-record.ts'
 
-const FORGET_FILES = 'purge this version with --forget, because it is frozen with other files'
+const KEEPS_FILES = 'nothing was changed: this version already has files from Git LFS, and keeps them'
+const FORGET_FILES = 'purge this version with --forget, because it was first served with other files'
 
 type ModuleFiles = ModuleFileTree['files']
 
@@ -38,8 +39,17 @@ export async function checkOutModule(tree: ModuleFileTree, options: ModuleChecko
   // A refresh to another commit replaces all files, so it starts anew.
   const staysFrozen = isRefresh ? isStoredCommit : isFrozen
   const wouldLoseFiles = staysFrozen && !isStoredWithPointers
-  if (wouldLoseFiles) return await fetchLfsFiles(`${suggestKeepingLfsPointers(address)}, and ${FORGET_FILES}`)
-  return keepsPointers ? files : await fetchLfsFiles(suggestKeepingLfsPointers(address))
+  if (!wouldLoseFiles) return keepsPointers ? files : await fetchLfsFiles(suggestKeepingLfsPointers(address))
+  return await fetchLfsFiles(describeLastResortWhenFrozen(options))
+}
+
+function describeLastResortWhenFrozen({ address, keepsPointers, isRefresh }: ModuleCheckoutOptions): string {
+  // A purge would delete what may be the last copy of those files.
+  if (isRefresh) return KEEPS_FILES
+  const firstStep = keepsPointers
+    ? 'if the module needs no file in Git LFS,'
+    : `${suggestKeepingLfsPointers(address)}, and`
+  return `${firstStep} ${FORGET_FILES}`
 }
 
 /** A remedy that starts in lower case, with the line to add to the configuration. */

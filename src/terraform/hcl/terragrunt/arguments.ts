@@ -11,7 +11,7 @@ import {
   type HclValue,
   tryEvaluateHcl,
 } from '../value.ts'
-import { isUpgradeFlag, listInitArgsFromEnv, TF_CLI_ARGS_VARIABLES } from '../variable-arguments.ts'
+import { getTestDirectory, isUpgradeFlag, listInitArgsFromEnv, TF_CLI_ARGS_VARIABLES } from '../variable-arguments.ts'
 import type { VariableTypeConstraint } from '../variable-types.ts'
 import {
   evaluateTerragruntArgument,
@@ -43,12 +43,24 @@ export class TerragruntInitArguments {
 
   /** True if `init` may get `-upgrade`, and so ignore the lock file. */
   get upgrades(): boolean {
-    // Other arguments often hold secrets. If the list is unknown, both the locked and the newest versions are fetched.
-    return this.#unit.tree.files.environment?.withholdDuring?.(() => this.#hasUpgradeFlag()) ?? this.#hasUpgradeFlag()
+    // If a list is unknown, both the locked and the newest versions are fetched.
+    return this.#listFlags().some((args) => args instanceof HclNotConstantError || args.some(isUpgradeFlag))
   }
 
-  #hasUpgradeFlag(): boolean {
-    return this.#blocks.some(({ layer, block }) => {
+  /** As from `getTestDirectory`, with the arguments that are written as plain strings. */
+  get testDirectory(): string {
+    const known = this.#listFlags().flatMap((args) => (args instanceof HclNotConstantError ? [] : args))
+    const plain = known.filter((arg) => typeof arg === 'string')
+    return getTestDirectory(this.#unit.tree.files.environment, plain)
+  }
+
+  /** Other arguments often hold secrets, so no exported variable is read for these lists. */
+  #listFlags(): (readonly unknown[] | HclNotConstantError)[] {
+    return this.#unit.tree.files.environment?.withholdDuring?.(() => this.#listArguments()) ?? this.#listArguments()
+  }
+
+  #listArguments(): (readonly unknown[] | HclNotConstantError)[] {
+    return this.#blocks.flatMap(({ layer, block }) => {
       const written = block.body.attributes.get('arguments')?.value ?? null
       const isComputed = !isExpressionKind(written, 'list')
       const values = isComputed
@@ -57,7 +69,7 @@ export class TerragruntInitArguments {
       const more = tryEvaluateHcl(() =>
         listInitArgsFromEnv(new Map(getCliArgsVariables(getTerragruntBlockArguments(block, layer)))),
       )
-      return [values, more].some((args) => args instanceof HclNotConstantError || args.some(isUpgradeFlag))
+      return [more, values]
     })
   }
 

@@ -117,6 +117,8 @@ function findInParentDirectories(
     if (found) return candidate
     isCertain &&= found === false
   }
+  // Without a location, the top directory stands for `/`, although it has parents too.
+  if (visible.files.location === undefined) isCertain &&= visible.files.exists?.(joinPosixPath('..', name)) === false
   if (!isCertain) throw visible.createUnknownFileError()
   return undefined
 }

@@ -153,7 +153,11 @@ export class TerragruntInitScanner {
       problems: [],
       called: new Set(),
     }
-    await scanRootModule(copy, { ...scan, requirements }, given, forced)
+    await scanRootModule(
+      copy,
+      { ...scan, requirements },
+      { given, forced, testDirectory: this.#arguments.testDirectory },
+    )
     // Generated files cannot reach the repository by a relative path, so they use an absolute one.
     for (const { source, follow, version, ...origin } of requirements.calls) {
       if (!posix.isAbsolute(source)) continue

@@ -79,9 +79,18 @@ describe.runIf(findGitHttpBackend())('archives.keepLfsPointers', () => {
 
     await purge(mirror)
     world.serveObjects()
-    expect((await run(mirror, 'warm')).stdout).toContain(`${SETTING}, and purge this version with --forget`)
+    expect((await run(mirror, 'warm')).stdout).toContain('needs no file in Git LFS, purge this version with --forget')
     await purge(mirror, '--forget')
     expect(await readVideo(mirror)).toBe(POINTER)
+  })
+
+  test('is not advised, nor is a purge, if a refresh cannot fetch the files that the cache has', async () => {
+    await using world = await setUp()
+    expect(await readVideo(world.mirror)).toBe(VIDEO)
+    world.serveObjects()
+    const { stderr } = await run(world.mirror, 'refresh')
+    expect(stderr).toContain('already has files from Git LFS, and keeps them')
+    expect(stderr).not.toMatch(/keepLfsPointers|purge/)
   })
 
   test('leaves pointers that outlast the setting and an eviction, and that only refresh --accept replaces', async () => {

@@ -37,7 +37,7 @@ async function tryExport(...args: string[]) {
   }
 }
 
-/** The sets NAME-a and NAME-b call a module with a range. Then the warm of NAME-b fails for the module's new version. */
+/** The sets NAME-a and NAME-b call a module with a range. Then the warm of NAME-b fails for its new version. */
 async function breakUpgrade(newCode = ABSENT) {
   const name = `team${++teams}`
   await airGap.publishModule(name, '1.0.0', { 'main.tf': '# one' })
