@@ -11,10 +11,11 @@ import { NET_MODULE, publishNetModule } from '../fleet/fleet-fixture.ts'
 const SECRET = 'hunter2'
 const callNet = (settings: string) => `module "net" {\n  source = "${REGISTRY_HOST}/${NET_MODULE}"\n${settings}\n}\n`
 
-test('posted variables reach no file, response or log, and a restarted job names the one that it lacks', async () => {
+test('posted variables reach no file, response or log, and a restarted job still has them', async () => {
   await using origin = await startOrigin()
   await using mirror = await startMirror({ origin })
   publishNetModule(origin, '1.0.0', callNet('version = var.release'))
+  publishNetModule(origin, '2.0.0', '')
   const stuck = origin.fault({ when: ({ url }) => url.endsWith('net-1.0.0.zip'), times: 1 }, { hang: true })
   const started = await expectAdminSuccess(mirror, 'POST /warm', {
     configuration: {
@@ -33,9 +34,8 @@ test('posted variables reach no file, response or log, and a restarted job names
   const ended = await waitForFinishedJob(mirror, started.id)
   const set = await expectAdminSuccess(mirror, 'GET /pins/ci')
   const text = JSON.stringify([shown, ended, set, await requestAdmin(mirror, '/audit'), mirror.logText])
-  expect(text).toContain('password = ')
+  expect(text).toContain('encrypted')
   expect(text).not.toContain(SECRET)
-  expect(ended).toMatchObject({ succeeded: false, outcomes: { done: 1, failed: 1 } })
-  expect(JSON.stringify(ended.coverage)).toContain('without var.release')
-  expect(set).toMatchObject({ failedJob: started.id })
+  expect(ended).toMatchObject({ succeeded: true })
+  expect(set.items).toContain(`${REGISTRY_HOST}/${NET_MODULE} 2.0.0`)
 })
