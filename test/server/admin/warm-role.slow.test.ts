@@ -308,6 +308,8 @@ describe('policies', () => {
     await operator.send('POST /refresh', { address: `${HOST}/blue/twice`, version: '1.0.0' })
     expect(JSON.stringify(await blue.warm(request('twice')))).toContain('republished')
     const readPackages = async () => (await operator.send('GET /packages?type=twice')).json.items
+    // The mirror adds the h1 hash to the row in the background.
+    await expect.poll(readPackages).toMatchObject([{ hashes: expect.arrayContaining([expect.stringMatching(/^h1:/)]) }])
     const before = await readPackages()
     const hidden = describeResult(await red.warm(request('twice')), 'twice')
     expect(hidden).toBe(describeResult(await red.warm(request('never')), 'never'))
