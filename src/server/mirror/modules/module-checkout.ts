@@ -36,7 +36,7 @@ export async function checkOutModule(tree: ModuleFileTree, options: ModuleChecko
   const isStoredWithPointers = isStoredAsCommitted || (await isStored(files))
   if (isStoredWithPointers && !isRefresh) return files
 
-  // A refresh to another commit replaces all files, so it starts anew.
+  // A refresh to another commit replaces all files, so the stored form does not matter.
   const staysFrozen = isRefresh ? isStoredCommit : isFrozen
   const wouldLoseFiles = staysFrozen && !isStoredWithPointers
   if (!wouldLoseFiles) return keepsPointers ? files : await fetchLfsFiles(suggestKeepingLfsPointers(address))
