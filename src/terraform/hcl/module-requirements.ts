@@ -69,6 +69,8 @@ export const CIRCULAR_MODULE_CALL_PROBLEM = {
 
 const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
+const MISSING_TEST_MODULE_REMEDY =
+  'The path must start where init runs. If init gets -test-directory, pass --env TF_CLI_ARGS=-test-directory=DIR. Otherwise, correct the path or check out its git submodule.'
 const VARIABLES = { variables: { labels: 0 } }
 const TEST_SCHEMA: HclJsonBlockSchema = {
   ...VARIABLES,
@@ -248,7 +250,7 @@ export async function followModuleCall(
   // An empty directory is probably a git submodule that is not checked out.
   const isUsable = hasConfiguration || (receivesModuleFiles && tree.files.hasEntries?.(path))
   if (!isUsable) {
-    const explanation = explainMissingDirectory(source, written)
+    const explanation = explainMissingDirectory(source, written, origin.file)
     return void requirements.problems.push({
       ...origin,
       kind: 'missing',
@@ -262,13 +264,20 @@ export async function followModuleCall(
   await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
 }
 
-function explainMissingDirectory(source: string, path: string): Pick<RequirementScanProblem, 'reason' | 'remedy'> {
-  if (!`/${path}`.includes('/.terraform/modules/'))
-    return { reason: `the called directory ${source} does not exist, or has no configuration files` }
-  return {
-    reason: `cannot follow ${source}, because only init creates the directories below .terraform/modules`,
-    remedy: 'Call that module by its own address, as in ADDRESS//DIRECTORY.',
+function explainMissingDirectory(
+  source: string,
+  path: string,
+  callingFile: string,
+): Pick<RequirementScanProblem, 'reason' | 'remedy'> {
+  if (`/${path}`.includes('/.terraform/modules/')) {
+    return {
+      reason: `cannot follow ${source}, because only init creates the directories below .terraform/modules`,
+      remedy: 'Call that module by its own address, as in ADDRESS//DIRECTORY.',
+    }
   }
+  const reason = `the called directory ${source} does not exist, or has no configuration files`
+  const isTest = getTerraformFileKind(posix.basename(callingFile)) === 'test'
+  return isTest ? { reason, remedy: MISSING_TEST_MODULE_REMEDY } : { reason }
 }
 
 /** `chain` has only libraries, because a module may use its own directory as a library. */

@@ -96,6 +96,8 @@ describe('a job whose key is gone, as after a restore', () => {
 
     const reason = expect.stringMatching(/cannot be decrypted.*; run the job again/)
     expect(await waitForFinishedJob(mirror, id)).toMatchObject({ state: 'failed', succeeded: false, reason })
+    const shown = await runAdminCommand(mirror, 'jobs', 'show', id)
+    expect(shown.stdout + shown.stderr).toMatch(/run the job again.*it has no items/s)
     const set = await expectAdminSuccess(mirror, 'GET /pins/infra')
     expect(set).toMatchObject({ items, incomplete: `job ${id} did not finish`, failedJob: id })
     const failure = { result: 'failed', code: 'JOB_REQUEST_LOST' }

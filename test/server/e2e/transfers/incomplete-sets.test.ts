@@ -143,6 +143,26 @@ describe.skipIf(findGitHttpBackend() === undefined)('an export with an incomplet
     expect(await tryExport('--pins=both-*')).toMatchObject({ code: 1, names: undefined, stderr })
   })
 
+  test('writes nothing if a release has also changed since the previous export', async () => {
+    const { name, pins } = await breakUpgrade()
+    const publish = (text: string) => {
+      const files = { 'terraform-provider-rebuilt': Buffer.from(text) }
+      return airGap.testbed.origin.publish({
+        provider: 'acme/rebuilt',
+        version: '1.0.0',
+        platforms: ['linux_amd64'],
+        files,
+      })
+    }
+    await publish('one')
+    await airGap.pin(`${name}-c`, 'acme/rebuilt@1.0.0', '--platform=linux_amd64')
+    const { file } = await tryExport(pins)
+    await publish('two')
+    await airGap.run('refresh', 'acme/rebuilt', '1.0.0', '--accept')
+    const stderr = expect.stringMatching(/a release has changed.*--no-strict/s)
+    expect(await tryExport(pins, '--after', file)).toMatchObject({ code: 1, names: undefined, stderr })
+  })
+
   test('is not withheld for a root that has never been warmed successfully', async () => {
     await airGap.publishProvider('never', '1.0.0')
     await airGap.testbed.origin.publish({ provider: 'acme/never', version: '1.1.0', platforms: ['linux_amd64'] })

@@ -81,6 +81,14 @@ test('the modules of tests without a root are followed', async () => {
   expect(Object.keys((await warm({ configuration })).outcomes).join()).toContain('acme/net/aws')
 })
 
+test('a test whose module is missing names -test-directory, with which the module is found', async () => {
+  const configuration = { 'tests/unit/a.tftest.hcl': runModule('./b'), 'b/main.tf': '' }
+  const { job } = await runWarmJob(createWarmFixture(), { client: 'terraform', strict: true, configuration })
+  expect(job.coverage?.notCovered).toMatchObject([{ remedy: expect.stringContaining('TF_CLI_ARGS=-test-directory=') }])
+  const checkout = { environment: { TF_CLI_ARGS: '-test-directory=tests/unit' } }
+  expect(await warm({ configuration, checkout })).toMatchObject({ roots: ['.', 'b'], succeeded: true })
+})
+
 test('a request that lists its roots has no others', async () => {
   const configuration = { 'main.tf': '', 'prod/main.tf': '' }
   expect(await warm({ configuration, configurationRoots: [''] })).toMatchObject({ roots: ['.'], warnings: [] })
