@@ -3,10 +3,9 @@ import { LRUCache } from 'lru-cache'
 import type { z } from 'zod'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { SingleFlight } from '../../base/concurrency/single-flight.ts'
-import type { MirrorError } from '../../base/errors.ts'
 import { maxEntries } from '../../base/max-entries.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import type { FleetVersionSource } from '../mirror/fleet-versions.ts'
+import type { FleetVersionSource, FleetVersions } from '../mirror/fleet-versions.ts'
 import type { RequestContext } from '../mirror/request-context.ts'
 import { catchBucketFailure } from '../store/bucket/bucket.ts'
 import { type ListedBucketRecord, skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
@@ -51,7 +50,7 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     address: Address,
     listed: readonly { version: Version }[],
     { deadline }: RequestContext,
-  ): Promise<Entry[]> {
+  ): Promise<FleetVersions<Entry>> {
     const { retryPolicy } = this.#parts.store
     const key = this.#source.keyOf(address)
     const name = key.join('/')
@@ -63,19 +62,21 @@ export class SharedVersionLists<Address extends { readonly hostname: string }, E
     const skipped = new Set<string | undefined>(listed.map(({ version }) => version))
     const findOthers = () => this.#names.get(name)?.names.filter(({ key }) => !skipped.has(key.at(-1))) ?? []
     const isOld = (): boolean => performance.now() > this.freshUntil(address)
-    const update = async (): Promise<void> => {
+    const update = async (): Promise<undefined> => {
       if (isOld()) await list()
       await this.#readEntries(findOthers())
     }
-    if (isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other))))
-      await retryPolicy.retryWithin(update, deadline.remainingMs()).catch(catchBucketFailure)
-    return findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? [])
+    const needsUpdate = isOld() || findOthers().some((other) => !this.#entries.has(entryCacheKey(other)))
+    const failure = needsUpdate
+      ? await retryPolicy.retryWithin(update, deadline.remainingMs()).catch(catchBucketFailure)
+      : undefined
+    return { entries: findOthers().flatMap((other) => this.#entries.get(entryCacheKey(other))?.entry ?? []), failure }
   }
 
   async all(
     address: Address,
     { context, hasOwn }: { context: RequestContext; hasOwn: boolean },
-  ): Promise<{ entries: Entry[]; failure?: MirrorError }> {
+  ): Promise<FleetVersions<Entry>> {
     const { store, sources } = this.#parts
     const key = this.#source.keyOf(address)
     const recent = this.#lists.get(key.join('/'))

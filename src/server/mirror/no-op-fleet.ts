@@ -7,7 +7,7 @@ const noop = async (): Promise<undefined> => undefined
 
 const versions: FleetVersionSource<unknown, never> = {
   freshUntil: () => Infinity,
-  unlisted: async () => [],
+  unlisted: async () => ({ entries: [] }),
   all: async () => ({ entries: [] }),
 }
 

@@ -50,6 +50,8 @@ export interface ValueWithCacheOutcome<T> {
   readonly outcome: CacheOutcome
   /** Why the result is stale. Missing if another mirror marked it so. */
   readonly reason?: MirrorError
+  /** Why a version list may lack versions that only the bucket of a fleet has. */
+  readonly bucketFailure?: MirrorError | undefined
   /** How long ago the origin last confirmed a stale value, in milliseconds, where that is known. */
   readonly staleForMs?: number
   /** The versions that policies left out of a list, and their rules. Only operators may see it. */

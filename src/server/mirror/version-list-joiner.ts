@@ -76,20 +76,21 @@ export class VersionListJoiner<
     if (sources.isSealed(address.hostname)) {
       const { value, isEmpty, failure } = await withoutOrigin()
       if (isEmpty) throw failure ?? notCachedError(formatAddress(address))
-      if (failure !== undefined) return { value, outcome: 'stale', reason: failure }
+      if (failure !== undefined) return { value, outcome: 'stale', reason: failure, bucketFailure: failure }
       return { value, outcome: 'hit', ...(!sources.canFetch(address.hostname) && { isCurrent: always }) }
     }
     try {
       const hasCachedVersions = async () => !(await withoutOrigin()).isEmpty
       const result = await lists.get(address, context, hasCachedVersions)
       const origin = result.value
-      const shared = await fleet.unlisted(address, origin.versions, context)
-      return addResponseCacheDeadline(fleet.freshUntil(address), { ...result, value: { origin, shared, cached, lost } })
+      const { entries: shared, failure: bucketFailure } = await fleet.unlisted(address, origin.versions, context)
+      const value = { origin, shared, cached, lost }
+      return addResponseCacheDeadline(fleet.freshUntil(address), { ...result, value, bucketFailure })
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { value, isEmpty, failure } = await withoutOrigin()
       if (isEmpty) throw chooseOriginOrBucketError(error, failure)
-      return { value, outcome: 'stale', reason: error }
+      return { value, outcome: 'stale', reason: error, bucketFailure: failure }
     }
   }
 }

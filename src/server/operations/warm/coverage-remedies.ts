@@ -5,6 +5,7 @@ import { GUESSED_CLIENT_REMEDIES } from './tolerated-failures.ts'
 export const RETRY_REMEDY = 'Fix the cause, and run warm again.'
 export const ACCEPTED_REMEDY =
   'Accepted by --allow-missing. Clients cannot get it from the mirror, and its own dependencies are not warmed.'
+export const OUTAGE_REMEDY = 'Its origin could not be checked, so warm again after the outage.'
 const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
 const TIDY_LOCK_FILE = 'If no module or state needs the provider anymore, run init to remove it from the lock file.'
 export const PROBLEM_REMEDIES: Readonly<Record<RequirementScanProblemKind, string>> = {

@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { afterEach, beforeAll, describe, expect, test } from 'vitest'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
@@ -10,6 +11,7 @@ const airGap = new AirGapTestbed()
 const ALLOW_ALL = '--allow-missing=*'
 const PLATFORMS = '--platform=linux_amd64,darwin_arm64'
 const PRESENT = formatProviderRequirement('present', '1.0.0')
+const LOCKS_2_0_0 = `provider "${REGISTRY_HOST}/acme/present" {\n  version = "2.0.0"\n}\n`
 const call = (source: string, name = 'm') => formatModuleCalls({ [name]: { source } })
 const warm = (...args: string[]) => runAdminCommand(airGap.online, 'warm', ...args)
 const check = (...args: string[]) => runAdminCommand(airGap.sealed, 'warm', ...args)
@@ -27,6 +29,7 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     await airGap.publishProvider('present', '1.0.0')
     await airGap.testbed.origin.publish({ provider: 'acme/mac', version: '1.0.0', platforms: ['darwin_arm64'] })
     await airGap.testbed.publish('repo')
+    await airGap.publishModule('present', '1.0.0', { 'main.tf': '' })
     airGap.testbed.origin.publishModule({
       module: 'acme/bucket/aws',
       version: '1.0.0',
@@ -132,8 +135,29 @@ describe.skipIf(findGitHttpBackend() === undefined)('warm --allow-missing', () =
     airGap.testbed.origin.reset()
     airGap.testbed.expire(3_600_000)
     expect(stdout).toContain('warm failed')
-    expect(stdout).not.toContain('--allow-missing')
+    expect(stdout).not.toMatch(/--allow-missing|Correct the address/)
     expect(await airGap.run('pin', 'show', pin)).toContain('acme/present 1.0.0')
+  })
+
+  test.each<[string, Record<string, string>]>([
+    ['a provider version', { 'main.tf': formatProviderRequirement('present', '2.0.0') }],
+    ['a locked version', { 'main.tf': formatProviderRequirement('present'), '.terraform.lock.hcl': LOCKS_2_0_0 }],
+    ['a module version', { 'main.tf': formatModuleCall('present', '2.0.0') }],
+    ['a tag', { 'main.tf': formatGitCall('repo', '?ref=v2.0.0') }],
+  ])("at a sidecar, accepts %s that the parent lacks only while the parent's origin is up", async (_, files) => {
+    const { testbed, online } = airGap
+    const parent = { url: online.url, caFile: join(online.dataDir, 'trust/ca.pem') }
+    await using sidecar = await testbed.start({ parent, git: { [REGISTRY_HOST]: { include: ['**'] } }, hosts: {} })
+    const root = await airGap.write(files)
+    const warmAtSidecar = () => runAdminCommand(sidecar, 'warm', root, '--for=terraform', ALLOW_ALL)
+    testbed.expire(3_600_000)
+    expect(await warmAtSidecar()).toMatchObject({ code: 0, stdout: expect.stringContaining('Accepted') })
+    testbed.origin.fault({}, { status: 503 })
+    testbed.expire(3_600_000)
+    expect(await warmAtSidecar()).toMatchObject({
+      code: 1,
+      stdout: expect.stringMatching(/after the outage|status 503/),
+    })
   })
 
   test("the API names each pattern, and accepts the patterns of a request's query and body together", async () => {

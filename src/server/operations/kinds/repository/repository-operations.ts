@@ -70,6 +70,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
         copy: await space.find(address),
       })),
     ),
+    restore: withResolvedAddress(({ updates }, address) => updates.restore(address)),
     findNewAddress: withResolvedAddress(({ renames }, address) => renames.read(address), { isLookup: true }),
     getRefStatus: withResolvedAddress(getRefStatus, { isLookup: true }),
     findExportedRefs: (copy: RepositoryToExport, signal: AbortSignal) =>
