@@ -24,6 +24,10 @@ function warm(replica: TestMirror, code: string, options: object = {}) {
   return requestAdmin(replica, '/warm?wait=true', { method: 'POST', body })
 }
 
+function denyVersionListings(request: string) {
+  return /^LIST (?:releases|modules)\//.test(request) ? 403 : undefined
+}
+
 const SUCCEEDED = { json: { coverage: { notCoveredCount: 0 } } }
 const failedWith = (code: string) => ({ status: 422, text: expect.stringContaining(code) })
 
@@ -43,10 +47,30 @@ describe('a version that only the bucket has is never accepted as missing while 
     fleet.origin.withdraw(WIDGET_PROVIDER, '1.0.0')
     fleet.origin.withdrawModule(NET_MODULE, '1.0.0')
     const empty = await fleet.start()
-    empty.link.fault = (request) => (/^LIST (?:releases|modules)\//.test(request) ? 403 : undefined)
+    empty.link.fault = denyVersionListings
 
     expect(await warm(empty, code, { pin: 'live', allowMissing: ['*'] })).toMatchObject(failedWith('BUCKET_REFUSED'))
     expect((await expectAdminSuccess(empty, 'GET /pins/live')).items).toEqual([expect.stringContaining(' 1.0.0')])
+  })
+
+  test.each([
+    ['a sealed replica', SEALED],
+    ['a replica whose origin has dropped the provider', {}],
+  ])('at %s, which has another version', async (_, config) => {
+    await publishWidgetProvider(fleet.origin, '1.1.0')
+    const [holder, replica] = await Promise.all([fleet.start(), fleet.start({ config })])
+    const otherVersion = formatProviderRequirement('widget', '1.1.0')
+    for (const each of [holder, replica]) expect(await warm(each, otherVersion)).toMatchObject(SUCCEEDED)
+    replica.link.fault = denyVersionListings
+    // Published only now, so that the replica's copy of the origin's list lacks it.
+    await publishWidgetProvider(fleet.origin, '1.0.0')
+    expect(await warm(holder, provider)).toMatchObject(SUCCEEDED)
+    fleet.origin.withdraw(WIDGET_PROVIDER)
+
+    // The replica's last listing counts for `syncEvery`.
+    await expect
+      .poll(() => warm(replica, provider, { allowMissing: ['*'] }))
+      .toMatchObject(failedWith('BUCKET_REFUSED'))
   })
 })
 
