@@ -8,6 +8,9 @@ import { TempSourceDirectory } from '../fixtures/temp-source-directory.ts'
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'
 const GOOGLE = 'https://accounts.google.com'
+const HCP = 'https://app.terraform.io'
+const ENV0 = 'https://login.app.env0.com/'
+const PULUMI = 'https://api.pulumi.com/oidc/v2'
 const UUID = '0184990a-4782-42b5-afc1-16715b10b8ff'
 const PLAIN = { host: '0.0.0.0', tls: 'off' }
 const identity = (issuer: string, claims: object | null) => ({
@@ -88,8 +91,18 @@ test.each([
   ['https://agent.buildkite.com', { sub: 'organization:acme**' }, { sub: 'organization:acme:**' }],
   ['https://agent.buildkite.com', { queue_key: 'default' }, { sub: UUID }],
   ['https://oidc.circleci.com', { 'oidc.circleci.com/vcs-ref': 'refs/heads/main' }, { sub: `org/${UUID}/**` }],
-  ['https://app.terraform.io', { terraform_workspace_name: 'prod' }, { terraform_organization_name: 'acme' }],
+  [HCP, { terraform_workspace_name: 'prod' }, { terraform_organization_name: 'acme' }],
   ['https://app.eu.terraform.io', { sub: 'organization:**' }, { terraform_workspace_id: 'ws-1' }],
+  [HCP, { sub: 'organization:*:project:*:workspace:prod:run_phase:*' }, { sub: 'organization:acme:**' }],
+  [HCP, { terraform_full_workspace: 'organization:acme*:project:a:workspace:b' }, { terraform_project_id: 'prj-1' }],
+  [ENV0, {}, { organizationId: UUID }],
+  [ENV0, { environmentName: 'prod' }, { 'https://env0.com/organizationId': UUID }],
+  [ENV0, { sub: 'auth0|*' }, { sub: 'auth0|63021f2c' }],
+  ['https://scalr.io', { scalr_workspace_name: 'prod' }, { scalr_account_id: 'acc-1' }],
+  ['https://scalr.io', { sub: 'account:*:environment:prod:workspace:net' }, { sub: 'account:acme:**' }],
+  ['https://api.app.stackguardian.io', { sub: '/orgs/acme*' }, { sub: '/orgs/acme' }],
+  [PULUMI, { 'https://pulumi.com/current_env': 'net/prod' }, { 'https://pulumi.com/org_id': UUID }],
+  [PULUMI, { sub: 'pulumi:org:*:env:*' }, { sub: `pulumi:org:${UUID}:env:*` }],
   ['https://login.microsoftonline.com/9188040d-6c67-4c5b-b112-36a304b66dad/v2.0', { sub: '*' }, { oid: UUID }],
 ])('at %s, any customer matches %j, so even strictAccess: false requires a claim like %j', async (issuer, any, own) => {
   await expect(load({ ...identity(issuer, any), strictAccess: false })).rejects.toThrow(/claims: anyone can get/)
