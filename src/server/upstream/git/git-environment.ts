@@ -45,6 +45,16 @@ const IGNORED_FSCK_ERRORS = [
   'multipleAuthors',
 ]
 
+/**
+ * Keeps git from reading any configuration file but that of a repository which a command names. Without `GIT_DIR`, a
+ * command such as `ls-remote` would obey a checkout that encloses the data directory, and use its login.
+ */
+export const NO_OUTSIDE_GIT_CONFIG: GitEnvironment = {
+  GIT_CONFIG_NOSYSTEM: '1',
+  GIT_CONFIG_GLOBAL: '/dev/null',
+  GIT_DIR: '/dev/null',
+}
+
 /** How git checks and stores the objects that it fetches. */
 export const GIT_OBJECT_CONFIG: readonly (readonly [key: string, value: string])[] = [
   ['fetch.fsckObjects', 'true'],
@@ -91,8 +101,7 @@ export async function prepareGitFetchEnvironment(parts: GitEnvironmentParts): Pr
     XDG_CONFIG_HOME: directory,
     TMPDIR: directory,
     LC_ALL: 'C',
-    GIT_CONFIG_NOSYSTEM: '1',
-    GIT_CONFIG_GLOBAL: '/dev/null',
+    ...NO_OUTSIDE_GIT_CONFIG,
     GIT_ATTR_NOSYSTEM: '1',
     GIT_TERMINAL_PROMPT: '0',
     GIT_ASKPASS: 'false',

@@ -1,7 +1,7 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type GitEnvironment, GitFailed } from '../git/git-command.ts'
-import { GIT_OBJECT_CONFIG } from '../git/git-environment.ts'
+import { GIT_OBJECT_CONFIG, NO_OUTSIDE_GIT_CONFIG } from '../git/git-environment.ts'
 import { createGitCommandRunner, type GitCommandRunner } from '../git/git-session.ts'
 import { cannotRunGitError } from '../git/launcher/launcher.ts'
 import { FETCHED_BY_ID_REF_PREFIX, type GitBranchesAndTags, parseBranchesAndTags } from './refs.ts'
@@ -29,8 +29,7 @@ export function createOfflineGitEnvironment(): GitEnvironment {
     PATH: process.env.PATH ?? '/usr/local/bin:/usr/bin:/bin',
     HOME: '/nonexistent',
     LC_ALL: 'C',
-    GIT_CONFIG_NOSYSTEM: '1',
-    GIT_CONFIG_GLOBAL: '/dev/null',
+    ...NO_OUTSIDE_GIT_CONFIG,
     GIT_ALLOW_PROTOCOL: 'none',
     GIT_NO_LAZY_FETCH: '1',
     GIT_NO_REPLACE_OBJECTS: '1',

@@ -3,6 +3,10 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
+import type { GitEgressProxy } from '../../../../src/server/upstream/git/git-egress-proxy.ts'
+import { prepareGitFetchEnvironment } from '../../../../src/server/upstream/git/git-environment.ts'
+import { createOfflineGitEnvironment } from '../../../../src/server/upstream/repository/local-git.ts'
+import { stubOf } from '../../../fixtures/stub.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { createTestCa } from '../../../fixtures/tls-fixture.ts'
 
@@ -27,4 +31,22 @@ test('git trusts the CAs from SSL_CERT_FILE, the system and the configuration', 
   const trusted = await readFile(join(directory.path, 'work/ca.pem'), 'utf8')
   for (const { caPem } of [system, configured]) expect(trusted).toContain(caPem.trim())
   expect(trusted.match(/BEGIN CERTIFICATE/g)?.length).toBeGreaterThan(100)
+})
+
+test('git ignores the configuration of a checkout that encloses the data directory', async () => {
+  const url = 'https://git.example.test/acme/net'
+  await using checkout = await TempSourceDirectory.create({
+    '.git/HEAD': 'ref: refs/heads/main\n',
+    '.git/objects/.keep': '',
+    '.git/refs/.keep': '',
+    '.git/config': `[url "https://other.example.test/"]\ninsteadOf = ${url}\n`,
+    'data/.keep': '',
+  })
+  const directory = join(checkout.path, 'data')
+  const proxy = stubOf<GitEgressProxy>({ credentials: 'a:b', port: 1 })
+  const parts = { directory, proxy, credentials: new Map(), ca: [], userAgent: 'test', allowFile: false }
+  for (const env of [await prepareGitFetchEnvironment(parts), createOfflineGitEnvironment()]) {
+    const { stdout } = await promisify(execFile)('git', ['ls-remote', '--get-url', url], { cwd: directory, env })
+    expect(stdout.trim()).toBe(url)
+  }
 })
