@@ -2,7 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import { getFieldIgnoringCase, parseJsonObject } from '../../base/json.ts'
 import { findUrlLogin, stripUrlLogin } from '../../base/net/basic-auth.ts'
 import { redactUrl } from '../../base/redaction.ts'
-import { parseRemoteModuleSource, type RemoteModuleSource } from './module-source.ts'
+import { parseRemoteModuleSource, parseSubdirectory, type RemoteModuleSource } from './module-source.ts'
 
 /**
  * In a mirror's `download` response: `true` if the version follows a branch, and `false` if its files are frozen. It is
@@ -127,6 +127,9 @@ function readAttribute(attributes: string, name: string): string | undefined {
 
 function resolveLocation(location: string, endpoint: URL): string {
   if (!/^(?:\/|\.\.?\/)/.test(location)) return location
+  // Resolving would let a subdirectory climb into the archive's path. Mirrors up to 2.0.0 pass such subdirectories on.
+  const [, subdirectory = ''] = /^[^?#]+?\/\/([^?#]*)/.exec(location) ?? []
+  parseSubdirectory(subdirectory, 'https')
   // The endpoint may contain our user name and password, which do not belong to the location.
   return URL.parse(location, stripUrlLogin(endpoint))?.href ?? location
 }

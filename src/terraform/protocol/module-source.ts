@@ -51,6 +51,8 @@ export type ParsedModuleSource =
   | { readonly kind: 'local'; readonly path: string }
 
 const MAX_LENGTH = 4_096
+/** A path segment that URL parsers read as `..`. */
+const PARENT_SEGMENT = /^(?:\.|%2e){2}$/i
 /** Hosts of git repositories that clients never take for registries. */
 const NOT_REGISTRIES = new Set(['github.com', 'bitbucket.org'])
 
@@ -223,12 +225,20 @@ function parseChecksum(value: string, scheme: string): ModuleSourceChecksum {
   throw malformed(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
-/** Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`. */
-function parseSubdirectory(text: string, scheme: string): string {
+/**
+ * Resolves `.`, `..` and empty parts, and rejects paths outside the package. Only archives allow a leading `*`.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED`
+ */
+export function parseSubdirectory(text: string, scheme: string): string {
   const parts = joinPosixPath('.', text)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
   if (parts.includes('..')) throw malformed(scheme, 'its subdirectory is outside the package')
+  if (parts.some((part) => PARENT_SEGMENT.test(part)))
+    throw rejectedModuleSourceError(
+      scheme,
+      'its subdirectory contains an escaped "..", which leads outside the package',
+    )
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
     throw rejectedModuleSourceError(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
@@ -239,10 +249,17 @@ function parseSubdirectory(text: string, scheme: string): string {
 
 /**
  * Escapes a subdirectory for a relative location. Clients percent-encode spaces and similar characters there, and then
- * look for a directory with the encoded name. Existing escapes stay as they are.
+ * look for a directory with the encoded name. Existing escapes stay as they are. Whatever the text, which may come from
+ * an old record or an import, the result cannot change the URL that it follows.
  */
 export function escapeSubdirectory(subdirectory: string): string {
-  return subdirectory.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@/%-]/gu, encodeURIComponent)
+  return subdirectory.toWellFormed().split('/').map(escapeDirectoryName).join('/')
+}
+
+function escapeDirectoryName(name: string): string {
+  // Escaping a dot once is not enough, because URL parsers read `%2e` as a dot.
+  if (PARENT_SEGMENT.test(name)) return name.replaceAll('.', '%2E').replaceAll('%', '%25')
+  return name.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@%-]/gu, encodeURIComponent)
 }
 
 function decode(value: string): string | undefined {

@@ -50,6 +50,16 @@ describe('parseModuleLocation', () => {
     expect(locate({ header: './x.zip', endpoint })).not.toContain('secret')
   })
 
+  it.each(['https://h.test/x.zip', 'git::https://h.test/r.git', './archive/x.zip', '/x.zip', '//h.test/x.zip'])(
+    'rejects a subdirectory that leaves %s, however it spells the dots',
+    (archive) => {
+      for (const parent of ['..', '%2e%2e', '.%2E', '%2e.']) {
+        const header = `${archive}//${parent}/${parent}/other.zip`
+        expect(catchMirrorError(() => locate({ header })).message).toContain('outside the package')
+      }
+    },
+  )
+
   it("reads use_registry_credentials, which sends the origin's token with the archive request", () => {
     const body = '{"location":"https://h.test/x.zip","use_registry_credentials":true}'
     expect(parseModuleLocation(response({ status: 200, body })).withOriginToken).toBe(true)

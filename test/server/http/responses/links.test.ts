@@ -3,11 +3,13 @@ import { describe, expect, it } from 'vitest'
 import {
   buildProviderDownloadLinks,
   buildServiceDiscoveryLinks,
+  formatModuleDownloadLink,
   formatProviderArchiveLink,
   NETWORK_MIRROR_BASE_PATH,
   PROVIDER_REGISTRY_BASE_PATH,
 } from '../../../../src/server/http/responses/links.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { parseSha256OrThrow } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
 import { parseVersion, parseVersionOrThrow } from '../../../../src/terraform/protocol/versions/version.ts'
@@ -107,4 +109,21 @@ it('service URLs are relative to the discovery document, and point to the given 
 it("the protocols' base paths end with the slash that clients need", () => {
   expect(PROVIDER_REGISTRY_BASE_PATH).toMatch(/^\/.*\/$/)
   expect(NETWORK_MIRROR_BASE_PATH).toMatch(/^\/.*\/$/)
+})
+
+describe('module download links', () => {
+  it('no stored or imported subdirectory changes which archive a link names', () => {
+    const endpoint = 'https://mirror.test/v1/modules/reg.test/acme/net/aws/1.0.0/download'
+    const unit = fc.constantFrom('/', '/../', '/%2e%2E/', '.', '%2e', '%', '\\', '?', '#', '\t', ' ', '\ud800', 'a')
+    const digests = fc.constantFrom(undefined, parseSha256OrThrow('a'.repeat(64)))
+    fc.assert(
+      fc.property(fc.string({ unit, minLength: 1 }), digests, (subfolder, digest) => {
+        const resolve = (directory: string) =>
+          new URL(formatModuleDownloadLink({ digest, subfolder: directory, followsBranch: undefined }), endpoint)
+        const [url, archive] = [resolve(subfolder), resolve('')]
+        expect([url.pathname.split('//')[0], url.search, url.hash]).toEqual([archive.pathname, archive.search, ''])
+      }),
+      { numRuns: 500 },
+    )
+  })
 })
