@@ -1,3 +1,4 @@
+import { symlink } from 'node:fs/promises'
 import { expect, test } from 'vitest'
 import type { ExecSessionSettings } from '../../src/client/exec/session.ts'
 import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
@@ -75,6 +76,31 @@ test('without modules.json, a module that a test calls is found by its key', asy
     '.terraform/modules/test.tests.a.setup/main.tf': call('inner', 'git::https://example.com/inner?ref=v2'),
   }
   expect(await listRequirements('terraform', files)).toContain('git::https://example.com/inner v2')
+})
+
+const callVersion = (version: string) => `module "inner" {\n  source = "acme/inner/aws"\n  version = ${version}\n}\n`
+
+test.each([
+  ['a file of its package', true, callVersion('file("version.txt")')],
+  ['a file that its caller passes', true, callVersion('var.given')],
+  ["the user's file", false, callVersion('file("../../../version.txt")')],
+  ['a file of another package', false, callVersion('file("../other/version.txt")')],
+  ['a file behind a symbolic link', false, callVersion('file("link/version.txt")')],
+  ["a file of its clone's git directory", false, callVersion('file(".git/version.txt")')],
+  ["the user's file, through a local call", false, call('up', '../../../unused')],
+  ["the user's file, through the name of a call", false, call('x/../../../unused', 'acme/unused/aws')],
+])('a version that an installed module takes from %s is reported: %s', async (_, isReported, text) => {
+  const places = ['.', 'unused', '.terraform/modules/m', '.terraform/modules/m/.git', '.terraform/modules/other']
+  const directory = await tempDirectoryWithFiles({
+    ...Object.fromEntries(places.map((place) => [`${place}/version.txt`, '7.7.7'])),
+    'main.tf': 'module "m" {\n  source = "acme/outer/aws"\n  given = file("version.txt")\n}\n',
+    'unused/main.tf': callVersion('"7.7.7"'),
+    '.terraform/modules/m/main.tf': text,
+  })
+  await symlink('../../..', `${directory}/.terraform/modules/m/link`)
+  const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
+  const needs = init && (await readFailedInitRequirements(init, { env: {}, session }, new AbortController().signal))
+  expect(JSON.stringify(needs).includes('7.7.7')).toBe(isReported)
 })
 
 test.each([

@@ -34,6 +34,7 @@ import type { ExecFailedInitRequirement } from '../exec/traffic-recorder.ts'
 import { createLocalSourceTree } from './declared-providers.ts'
 import type { ParsedInitCommand } from './init-command.ts'
 import { type InstalledModule, listInstalledModules } from './installed-items.ts'
+import { openInstalledModule } from './installed-module-files.ts'
 import { type InstalledProvider, listInstalledProviders } from './installed-providers.ts'
 import { findUnrecordedModuleDirectory } from './module-directory.ts'
 import { CURRENT_PLATFORM } from './prepare-provider.ts'
@@ -79,7 +80,8 @@ export async function readFailedInitRequirements(
       (await findUnrecordedModuleDirectory(call, { address: module?.address, dataDirectory, session })) ?? recorded
     if (found !== undefined) {
       const path = relative(directory, resolve(directory, found)).replaceAll(sep, '/')
-      await call.follow({ tree, path }, { ...scan, key: call.key })
+      const called = openInstalledModule(init, { tree, path })
+      if (called !== undefined) await call.follow(called, { ...scan, key: call.key })
     }
     // An outdated `modules.json` may name what is gone.
     const isInstalled = recorded !== undefined && !init.isUpgrade && existsSync(resolve(directory, recorded))
