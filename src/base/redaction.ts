@@ -62,23 +62,38 @@ export function redactInput(text: string, length = 80): string {
 
 /** Treats the URLs and queries in a text, which may be percent-encoded, as input that cannot be parsed. */
 export function redactUrlsInText(text: string): string {
-  return text.replaceAll(/(?<=\/\/|%2F%2F)\S+|(?:\?|%3F)\S*/gi, (url) =>
+  return text.replaceAll(/(?<=\/\/|%2F%2F|\bhttps?:(?!\/\/|%2F%2F))\S+|(?:\?|%3F)\S*/gi, (url) =>
     redactInput(url.replaceAll('%40', '@').replaceAll(/%3F/gi, '?'), Number.POSITIVE_INFINITY),
   )
 }
 
 /**
  * Makes a URL safe to show: only the scheme, host, port and path remain. Random path segments, with which some
- * registries sign links, become `…`. Unparsable input becomes `(invalid URL)`.
+ * registries sign links, become `…`. So does a login that a malformed link has left in the path.
+ * Unparsable input becomes `(invalid URL)`.
  */
 export function redactUrl(url: string | URL): string {
   const parsed = URL.parse(String(url))
   if (parsed === null) return '(invalid URL)'
-  return hideRandom(redactSecrets(`${parsed.protocol}//${parsed.host}${parsed.pathname}`))
+  const { protocol, host, pathname, search, hash } = parsed
+  const rest = pathname + search + hash
+  const path = hasMisplacedLogin(host, rest) ? `/${redactInput(rest, MAX_SOURCE)}` : pathname
+  return hideRandom(redactSecrets(`${protocol}//${host}${path}`))
+}
+
+/** Parsers take the login for a path in a link such as `https:/user:password@host` or `user:password@host`. */
+function hasMisplacedLogin(host: string, afterHost: string): boolean {
+  if (!afterHost.includes('@')) return false
+  // In `user:password@host`, the user has become the scheme.
+  const hasScheme = host !== '' || afterHost.startsWith('/')
+  if (!hasScheme) return true
+  return afterHost.search(/\?|$/) > MAX_PARSED_ADDRESS || isAmbiguous(host + afterHost)
 }
 
 /** An `@` that a host and a path follow. A version (`@1.0/`) or a scope (`/@acme/`, `ref=@acme/`) is no host. */
 const AT_HOST = /@(?!v?\d+(?:\.\d+){0,2}(?:[-/]|%2F)|(?<=(?:\/|ref=)@)[\w-]+(?:\/|%2F))[\w.:%[\]-]+(?:\/(?!\/)|%2F)/
+/** A colon in the path, and an `@` anywhere after it. */
+const LOGIN_IN_PATH = /^[^/?#]*\/[^:?#]*:[^@]*@/
 /** Paths that are known to have an `@`. Each pattern captures the text before the `@`. */
 const PATHS_WITH_AT = [
   // A personal project at Bitbucket, which `user:1/~password@` is not.
@@ -95,7 +110,7 @@ const QUERY = /^([^?#/]*\/[^?#]*)\?[\w.-]+=.*/s
 function isAmbiguous(source: string): boolean {
   const isOutsidePath = /^[^?#\\]*[?#\\].*@/s.test(source.replace(QUERY, '$1'))
   const rest = PATHS_WITH_AT.reduce((text, pattern) => text.replace(pattern, '$1'), source).replace(/^[^/]*/, '')
-  return isOutsidePath || AT_HOST.test(rest)
+  return isOutsidePath || AT_HOST.test(rest) || LOGIN_IN_PATH.test(source)
 }
 
 /** Makes a module source, or a link that may be relative, safe to show. An ambiguous one counts as unparsable. */

@@ -1,12 +1,14 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { addUrlSecrets, redactSecrets, redactSource, redactUrl } from '../../src/base/redaction.ts'
+import { addUrlSecrets, redactSecrets, redactSource, redactUrl, redactUrlsInText } from '../../src/base/redaction.ts'
 
 test.each([
   'https://releases.hashicorp.com/terraform-provider-google-beta/6.14.1/terraform-provider-google-beta_6.14.1_darwin_arm64.zip',
   'https://github.com/internationalbusinessmachines/terraform-provider-ibm/releases/download/v1.0.0-beta1/x_SHA256SUMS.72D7468F.sig',
   'https://registry.example:8443/v1/providers/acme/widget/0.0.0-20240101120000-abcdef123456/download/linux/amd64',
   'https://files.example/0b7c7f5e-3d0a-4f2e-9d55-8a4c52c1f0aa/widget.zip',
+  'https://files.example/@acme/widget@1.0.0/sha256:abc/widget.zip',
+  'https://git.example:7990/scm/~me@corp.example/net.git',
 ])('redactUrl leaves %s unchanged', (url) => {
   expect(redactUrl(url)).toBe(url)
 })
@@ -21,6 +23,8 @@ test.each([
   ],
   [`https://files.example/${'a'.repeat(200)}/a.zip`, 'https://files.example/…/a.zip'],
   ['https://mirror.example/tf/t/correct-horse-battery-staple/releases/a', 'https://mirror.example/tf/t/…/releases/a'],
+  ['https://registry.example/ci:secret@files.example/a.zip', 'https://registry.example/…@files.example/a.zip'],
+  ['https://files.example/a.zip?as=me@corp.example', 'https://files.example/a.zip'],
   ['https://[', '(invalid URL)'],
 ])('redactUrl removes the secrets from %s', (url, shown) => {
   expect(redactUrl(url)).toBe(shown)
@@ -95,6 +99,30 @@ test('unescaped credentials are hidden, even if they look like a domain name and
     { numRuns: 2_000 },
   )
 })
+
+test('the password of a malformed link is hidden, both as written and after the link is resolved', () => {
+  const unit = fc.constantFrom('Z', '7', '/', '\\', '?', '=', '#', '@', ':', '%', '+', '.Z')
+  const link = fc.record({
+    start: fc.constantFrom('https:/', 'https:', 'https//', 'https:\\', 'htps:/', '://', '/', './', 'https://https://'),
+    password: fc.string({ unit }).map((rest) => `Z${rest}`),
+    end: fc.constantFrom('files.example', 'files.example/net.zip', 'gitlab:8443/net.git?ref=v1'),
+  })
+  fc.assert(
+    fc.property(link, ({ start, password, end }) => {
+      const written = `${start}ci:${password}@${end}`
+      const resolved = URL.parse(written, 'https://registry.example/v1/download') ?? written
+      const shown = [redactUrl(resolved), redactSource(String(resolved)), redactSource(written)]
+      if (start.startsWith('https:')) shown.push(redactUrlsInText(`see ${written} now`))
+      expect(shown.join(' ')).not.toMatch(/[z7](?<!net\.z)/i)
+    }),
+    { numRuns: 2_000 },
+  )
+})
+
+test.each(['ci:secret@files.example/a.zip', 'ci:a/secret@files.example'])(
+  'the password of %s is hidden, although its user reads as a scheme',
+  (link) => expect(redactUrl(link)).not.toContain('secret'),
+)
 
 test('a plain word in a configured path is hidden only there, and a possible token everywhere', () => {
   addUrlSecrets('https://nexus.example/terraform/k3y-of-ci/v1/', (part) => part !== 'v1')

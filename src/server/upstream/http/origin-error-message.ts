@@ -3,6 +3,8 @@ import { redactSource } from '../../../base/redaction.ts'
 const MAX_LENGTH = 200
 /** A scheme starts at a word boundary. Without that condition, a long word takes quadratic time. */
 const URLS = /(?<![a-z])[a-z]+:\/\/[^\s"'<>]+/gi
+/** An error page may echo a malformed link, or the path that it became, with its login. */
+const WORDS_WITH_LOGIN = /(?<![^\s"'<>])(?=[^\s"'<>]*\/)[^\s"'<>:]*:[^\s"'<>@]*@[^\s"'<>]*/g
 /** An error page may echo the path of a signed link. */
 const PATHS_WITH_QUERY = /(?<![^\s"'<>(=])(\/[^\s"'<>?(=]*)\?[^\s"'<>]+/g
 
@@ -20,6 +22,7 @@ export function extractOriginErrorMessage(
   const line = (format === 'json' ? findMessage(text) : text)
     .replaceAll(/[\p{C}\s]+/gu, ' ')
     .replaceAll(URLS, (url) => redactSource(url))
+    .replaceAll(WORDS_WITH_LOGIN, (word) => redactSource(word))
     .replaceAll(PATHS_WITH_QUERY, '$1')
     .trim()
   return line === '' ? undefined : line.slice(0, maxLength)

@@ -6,6 +6,7 @@ import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror, type TestMirrorResponse } from '../../../fixtures/mirror-fixture.ts'
+import { requestModuleDownload } from '../../../fixtures/module-client.ts'
 import type { FaultBehavior } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { JsonResponseBody } from '../../../fixtures/origin/release.ts'
@@ -39,7 +40,7 @@ afterAll(() => opened.disposeAsync())
 
 /** Starts a mirror with the origin's token and trace logging. Links point to loopback, which is a private address. */
 function startTracing(more: Record<string, unknown> = {}): Promise<TestMirror> {
-  const origins = { [HOST]: { token: ORIGIN_TOKEN, allowPrivateAddresses: true } }
+  const origins = { [HOST]: { token: ORIGIN_TOKEN, allowPrivateAddresses: true, useHostCredentials: true } }
   return startMirror({ origin, config: { ...TRACE, upstream: { retries: 1 }, origins, ...more } })
 }
 
@@ -195,6 +196,31 @@ describe('an origin that echoes credentials', () => {
     const responses = await requestAllRoutes(mirror)
     expect(responses[2]?.json().error).toContain('no access for (redacted) ((redacted)), password (redacted)')
     await expectNoSecret(mirror, responses)
+  })
+})
+
+describe('a malformed link with a password', () => {
+  const link = `https:/user:planted-password@${OTHER}/file`
+
+  test.each(['download_url', 'shasums_url', 'shasums_signature_url'])('is not revealed as a %s', async (key) => {
+    await origin.publish({ provider, version: '1.0.0', document: (each) => ({ ...each, [key]: link }) })
+    await expectNoSecret(mirror, await requestAllRoutes(mirror))
+  })
+
+  test('is not revealed as the target of a redirect', async () => {
+    await origin.publish({ provider, version: '1.0.0' })
+    for (const kind of ['archive', 'sums', 'download', 'versions'] as const) {
+      origin.fault({ provider, kind }, { redirect: link })
+      await expectNoSecret(mirror, await requestAllRoutes(mirror))
+    }
+  })
+
+  test("is not revealed as a module's location", async () => {
+    for (const [index, location] of [link, `git::${link}`, link.replace('https:', '')].entries()) {
+      const module = `acme/malformed${index}/aws`
+      origin.publishModule({ module, version: '1.0.0', location })
+      await expectNoSecret(mirror, [await requestModuleDownload(mirror, module, '1.0.0')])
+    }
   })
 })
 

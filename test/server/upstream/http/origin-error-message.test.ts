@@ -17,6 +17,8 @@ describe("extracting the message from an origin's error response", () => {
       'git+https://x.example/ and https://y.example/',
     ],
     [{ message: 'Blocked: /a.zip?X-Amz-Signature=1&token=2 (why?)' }, 'Blocked: /a.zip (why?)'],
+    [{ message: 'Cannot GET /ci:pw@x.example/a.zip' }, 'Cannot GET …@x.example/a.zip'],
+    [{ message: 'bad link https:/ci:pw@x.example, ask me@x.example' }, 'bad link …@x.example, ask me@x.example'],
     [{ message: ' ' }, undefined],
     [{ detail: 'x' }, undefined],
     [null, undefined],
