@@ -75,7 +75,7 @@ origins:
     #caFile: ./acme-ca.pem # trusted in addition to the public roots, for this origin and the hosts that it links to
     #allowPrivateAddresses: true # allow private addresses for this origin and the hosts that it links to; default false
     #allowedHosts: ["*.acme.example"] # the hosts that this origin may link to; default: any public host
-    #useHostCredentials: true # hosts may fetch its private content; default: only with url or allowPrivateAddresses
+    #useHostCredentials: true # the credentials in hosts may fetch private content for its items; default false
     #allowHttp: true # allow plain http for services (above) and links, and credentials with an http url; default false
     #freshness: { versions: 10s } # how long its version lists are cached; default: freshness.versions
   #dev.acme.example:

@@ -42,7 +42,7 @@ export function listUnprotectedSources(config: Config): string[] {
 function isPrivateOrigin(host: string, origin: OriginConfig, config: Config): boolean {
   const { filesystem, token, useHostCredentials, networkMirror, services } = origin
   const isPublicRegistry = findClientByDefaultRegistry(host as Hostname) !== undefined
-  if (!isPublicRegistry || filesystem !== undefined || token !== undefined || useHostCredentials === true) return true
+  if (!isPublicRegistry || filesystem !== undefined || token !== undefined || useHostCredentials) return true
   // These servers get their credentials in `hosts` whatever `useHostCredentials` says.
   const sources = [`https://${host}/`, networkMirror, ...Object.values(services)]
   return sources.some((url) => url !== undefined && hasCredentials(url, config))

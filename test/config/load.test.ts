@@ -37,7 +37,13 @@ async function problem(input: Input): Promise<string> {
 describe('defaults', () => {
   test('all defaults apply without a configuration file', async () => {
     const defaults = { signatures: 'required', expiredKeys: 'accept' }
-    const origin = { allowPrivateAddresses: false, allowHttp: false, services: {}, verification: defaults }
+    const origin = {
+      allowPrivateAddresses: false,
+      useHostCredentials: false,
+      allowHttp: false,
+      services: {},
+      verification: defaults,
+    }
     expect(await load({})).toEqual({
       listen: {
         host: '127.0.0.1',

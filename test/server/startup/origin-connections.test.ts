@@ -36,10 +36,10 @@ beforeAll(async () => {
   const config = {
     upstream: { retries: 0, proxy: `http://127.0.0.1:${proxy.port}`, caFile: './origin-ca.pem' },
     origins: {
-      [COMPANY]: reachable,
+      [COMPANY]: { ...reachable, useHostCredentials: true },
       [PUBLIC]: reachable,
       [TOFU]: reachable,
-      [FORGE]: { ...reachable, useHostCredentials: false },
+      [FORGE]: reachable,
     },
     hosts: { [FORGE]: { token: TOKEN } },
   }

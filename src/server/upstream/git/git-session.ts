@@ -162,7 +162,7 @@ export class GitFetchSession {
       : this.#withAccess(source, (env) => fetchCommitIntoNewRepository(source, { ...parts, env }))
   }
 
-  /** The origin's own token, and the credentials for its configured services, are never withheld. */
+  /** The origin's own token is never withheld. */
   #explainWithheld(failure: MirrorError, url: URL): void {
     const { credentials, withheld } = this.#parts
     if (withheld === undefined || url.protocol === 'ssh:') return

@@ -68,7 +68,7 @@ beforeAll(async () => {
     await startMirror({
       origin,
       config: {
-        origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true } },
+        origins: { [REGISTRY_HOST]: { allowPrivateAddresses: true, useHostCredentials: true } },
         hosts: {
           [origin.address]: { token: TOKEN, caFile: './origin-ca.pem' },
           [`127.0.0.1:${sshHost.port}`]: { sshKeyFile: sshHost.keyFile, knownHostsFile: sshHost.knownHostsFile },

@@ -46,7 +46,7 @@ function config(origins: Record<string, Record<string, unknown>> = {}, hosts: ob
     upstream: { retries: 0, proxy: proxyUrl, caFile: './origin-ca.pem' },
     origins: {
       [PUBLIC]: { allowPrivateAddresses },
-      [COMPANY]: { allowPrivateAddresses },
+      [COMPANY]: { allowPrivateAddresses, useHostCredentials: true },
       ...origins,
     },
     git: { [FORGE]: { include: ['**'] } },
@@ -233,13 +233,8 @@ describe.runIf(ready)('useHostCredentials', () => {
   test.each([
     [VENDOR, 'a token', false, () => ({ token: 'vendor-token' })],
     [VENDOR, 'a token and the setting', true, () => ({ token: 'vendor-token', useHostCredentials: true })],
-    [VENDOR, 'url', true, () => ({ url: `https://${VENDOR}/` })],
-    [
-      VENDOR,
-      'private addresses, but opted out',
-      false,
-      () => ({ allowPrivateAddresses: true, useHostCredentials: false }),
-    ],
+    [VENDOR, 'url', false, () => ({ url: `https://${VENDOR}/` })],
+    [VENDOR, 'private addresses', false, () => ({ allowPrivateAddresses: true })],
     [TOFU, 'url and private addresses', false, () => ({ url: `https://${TOFU}/`, allowPrivateAddresses: true })],
   ])('%s with %s gets a private repository: %s', async (registry, _, isServed, settings) => {
     await using fresh = await startMirror({ origin, config: config({ [registry]: settings() }) })
@@ -334,6 +329,25 @@ describe.runIf(ready)('useHostCredentials', () => {
     const services = { 'modules.v1': `https://${FORGE}/at/${PUBLIC}/v1/modules/` }
     await using fresh = await startMirror({ origin, config: config({ [PUBLIC]: { services } }) })
     expect(await archiveLocation(PUBLIC, fresh)).toBe('served')
+  })
+
+  test('the login for a configured service opens no repository at its host', async () => {
+    const services = { 'modules.v1': `https://${FORGE}/at/${VENDOR}/v1/modules/` }
+    await using fresh = await startMirror({ origin, config: config({ [VENDOR]: { services } }) })
+    expect(await gitLocation(VENDOR, fresh)).toContain(LINE_TO_ADD)
+    expect(await getLibrary(VENDOR, fresh)).toBe('served')
+  })
+
+  test('a registry at a url needs its own token or the setting, and the error has the line to add', async () => {
+    const url = `https://${FORGE}/at/${VENDOR}/`
+    await using fresh = await startMirror({ origin, config: config({ [VENDOR]: { url } }) })
+    expect(await getLibrary(VENDOR, fresh)).toContain(LINE_TO_ADD)
+    const body = JSON.stringify({ 'modules.v1': `${url}v1/modules/` })
+    origin.fault({ kind: 'discovery', when: (request) => !isAnonymous(request) }, { body })
+    for (const remedy of [{ token: TOKEN }, { useHostCredentials: true }]) {
+      await fresh.reload(config({ [VENDOR]: { url, ...remedy } }))
+      expect(await getLibrary(VENDOR, fresh)).toBe('served')
+    }
   })
 
   test("on a host that it shares with private repositories, a registry has only the origin's own token", async () => {
