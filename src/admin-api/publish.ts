@@ -9,9 +9,15 @@ export const PublishQuery = z.strictObject({
   address: z.string().max(600),
   /** Required for a module. For a provider, the file names contain the version. */
   version: z.string().max(130).optional(),
-  /** Publishes a release that looks broken. */
+  /** Publishes a release that looks broken, or that has files which may hold secrets. */
   force: z.enum(['true', 'false']).optional(),
 })
+
+/**
+ * `true` if the sender has chosen a module's files, so that any local settings among them are intended. It is a header,
+ * because a mirror rejects a query parameter that it does not know.
+ */
+export const FILES_CHOSEN_HEADER = 'terramirror-files-chosen'
 
 /** `POST /publish`. `unchanged`: the version was already published with the same files. */
 export const PublishResult = z.object({

@@ -1,17 +1,29 @@
 import { tmpdir } from 'node:os'
 import { hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
+import { listFirst } from '../base/list-first.ts'
 import { openInHouseDirectory } from '../server/in-house/origin.ts'
 import { findBrokenModuleSymlinks, findInHouseReleaseProblems } from '../server/in-house/release-check.ts'
 import type { InHouseFileProblem, InHouseModuleRelease } from '../server/in-house/releases.ts'
 import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
+import { mayHoldSecrets } from '../terraform/module-archive/local-secrets.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress } from '../terraform/protocol/item-address.ts'
+import type { Version } from '../terraform/protocol/versions/version.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 
+const MAX_NAMED = 20
+
 type OpenedDirectory = Awaited<ReturnType<typeof openInHouseDirectory>>
+
+interface ReleaseCheck {
+  readonly version: Version
+  readonly problems: readonly InHouseFileProblem[]
+  /** The paths in a module that may hold secrets. */
+  readonly secrets?: readonly string[]
+}
 
 /** Reads an in-house origin's directory as the mirror does, and verifies as many releases as time allows. */
 export async function diagnoseInHouseOrigin(
@@ -36,11 +48,15 @@ export async function diagnoseInHouseOrigin(
     const directory = await openInHouseDirectory(hostname, parts)
     findings.push(...checkOriginKeys(directory, report))
     for (const item of await directory.scan(signal)) {
+      const results: ReleaseCheck[] = []
       for (const check of await listReleaseChecks(directory, item, signal)) {
         signal.throwIfAborted()
-        for (const problem of await check()) addProblem(problem)
-        counts[item.kind] += 1
+        const result = await check()
+        for (const problem of result.problems) addProblem(problem)
+        results.push(result)
       }
+      counts[item.kind] += results.length
+      findings.push(...warnOfLocalSecrets(item, results, report))
     }
     return [report.ok(`read ${counts.provider} provider and ${counts.module} module versions in ${root}`), ...findings]
   } catch (error) {
@@ -57,11 +73,18 @@ function checkOriginKeys({ originKeys }: OpenedDirectory, report: DoctorFindingF
 }
 
 /** One check for each version of the item that can be verified. */
-async function listReleaseChecks({ store, rules }: OpenedDirectory, item: ItemAddress, signal: AbortSignal) {
+async function listReleaseChecks(
+  { store, rules }: OpenedDirectory,
+  item: ItemAddress,
+  signal: AbortSignal,
+): Promise<(() => Promise<ReleaseCheck>)[]> {
   if (item.kind === 'provider') {
     return (await store.providers(item.address))
       .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
-      .map((release) => () => findInHouseReleaseProblems(release, rules))
+      .map((release) => async () => ({
+        version: release.version,
+        problems: await findInHouseReleaseProblems(release, rules),
+      }))
   }
   return (await store.modules(item.address))
     .filter(({ isComplete }) => isComplete)
@@ -87,17 +110,34 @@ function describeReadError(
   return report.problem(`${path} cannot be read (${errno})`, remedy)
 }
 
-async function checkModule(
-  name: string,
-  release: InHouseModuleRelease,
-  signal: AbortSignal,
-): Promise<InHouseFileProblem[]> {
+async function checkModule(name: string, release: InHouseModuleRelease, signal: AbortSignal): Promise<ReleaseCheck> {
+  const { version } = release
   try {
     await using tree = await release.open(signal)
-    return findBrokenModuleSymlinks(name, tree)
+    const secrets = [...tree.files.keys()].filter(mayHoldSecrets)
+    return { version, problems: findBrokenModuleSymlinks(name, tree), secrets }
   } catch (error) {
     if (!hasErrorCode(error, 'MODULE_INVALID')) throw error
     const remedy = "Replace it with the module's directory, or with a zip or tar.gz of it."
-    return [{ path: name, level: 'rejected', text: `is not a module: ${error.fields.reason}`, remedy }]
+    const text = `is not a module: ${error.fields.reason}`
+    return { version, problems: [{ path: name, level: 'rejected', text, remedy }] }
   }
+}
+
+/** One finding for all versions with the same files, because a file that git tracks is in every release. */
+function warnOfLocalSecrets(
+  item: ItemAddress,
+  results: readonly ReleaseCheck[],
+  report: DoctorFindingFactory,
+): DoctorFinding[] {
+  const affected = results.filter(({ secrets = [] }) => secrets.length > 0)
+  const byFiles = Map.groupBy(affected, ({ secrets = [] }) => listFirst(secrets, MAX_NAMED))
+  return Array.from(byFiles, ([files, group]) => {
+    const versions = group.map(({ version }) => version)
+    const subject = `${formatItemAddress(item)} ${listFirst(versions, MAX_NAMED)}`
+    return report.warning(
+      `${subject}: clients get files that may hold secrets or local settings: ${files}`,
+      'If a file has a secret, revoke it, delete each version with "terramirror unpublish", and release a new one without the file.',
+    )
+  })
 }

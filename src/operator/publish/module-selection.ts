@@ -6,6 +6,7 @@ import { readTextFile } from '../../base/files/text-file.ts'
 import { ConfinedLocalDirectory } from '../../command-line/local-directory.ts'
 import { hasGitAndRepository, type LocalCheckout } from '../../command-line/local-git.ts'
 import { decodeTextFile } from '../../command-line/text-files.ts'
+import { mayHoldSecrets } from '../../terraform/module-archive/local-secrets.ts'
 import { isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { type GitCheckoutStatus, readGitCheckoutStatus } from './git-checkout.ts'
 import { createGitignoreMatcher, createTerraformignoreMatcher, type FilePathMatcher } from './ignore-rules.ts'
@@ -73,17 +74,6 @@ interface GitView {
   readonly warnings: readonly string[]
 }
 
-/** Credentials anywhere, and at the top, the files with which someone runs the module locally. */
-const SECRET = new RegExp(
-  [
-    /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.npmrc|\.git-credentials|gha-creds-[^/]*\.json)$/,
-    /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log|tfplan(?:\.json)?|[^/]*\.tfplan)$/,
-    /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*(?<!\.tf|\.tofu)$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
-    /^(?:[^/]*\.tfvars|override\.(?:tf|tofu))(?:\.json)?$/,
-  ]
-    .map(({ source }) => source)
-    .join('|'),
-)
 const MAX_NAMED = 10
 
 /**
@@ -106,13 +96,15 @@ export async function selectFilesToPublish(
   const reasonToLeaveOut = (path: string): string | undefined => {
     if (path.split('/').some(isStateOrToolFile)) return PUBLISH_EXCLUSION_REASONS.working
     if (isExcluded(path)) return PUBLISH_EXCLUSION_REASONS.excluded
-    const secret = SECRET.test(path) && !git.isTracked(path) ? PUBLISH_EXCLUSION_REASONS.secret : undefined
+    const secret = mayHoldSecrets(path) && !git.isTracked(path) ? PUBLISH_EXCLUSION_REASONS.secret : undefined
     if (isIncluded(path)) return isNamed(posix.basename(path)) ? undefined : secret
     if (isInTerraformignore(path)) return PUBLISH_EXCLUSION_REASONS.terraformignore
     return secret ?? git.reasonToLeaveOut(path)
   }
   const paths = source.entries.map(({ path }) => path)
-  const secrets = paths.filter((path) => SECRET.test(path) && !isIncluded(path) && reasonToLeaveOut(path) === undefined)
+  const secrets = paths.filter(
+    (path) => mayHoldSecrets(path) && !isIncluded(path) && reasonToLeaveOut(path) === undefined,
+  )
   const present = new Set(paths.map((path) => path.normalize()))
   const published = (some: readonly string[] = []) => some.filter((path) => reasonToLeaveOut(path) === undefined)
   const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
@@ -146,11 +138,6 @@ export async function selectFilesToPublish(
       ...formatPathListMessage('Git tracks these files, which may hold secrets (see --exclude)', secrets),
     ],
   }
-}
-
-/** Whether a file's name suggests credentials or local settings. */
-export function mayHoldSecrets(path: string): boolean {
-  return SECRET.test(path)
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
@@ -233,7 +220,7 @@ async function viewOfArchive(source: ModuleDirectoryOrArchive): Promise<GitView>
   const isIgnored = await readGitignores(source, undefined)
   const ignored = source.entries
     .map(({ path }) => path)
-    .filter((path) => isIgnored(path) && !SECRET.test(path) && !path.split('/').some(isStateOrToolFile))
+    .filter((path) => isIgnored(path) && !mayHoldSecrets(path) && !path.split('/').some(isStateOrToolFile))
   const warnings = formatPathListMessage('The archive has files that its .gitignore lists (see --exclude)', ignored)
   return { isTracked: () => false, reasonToLeaveOut: () => undefined, warnings }
 }

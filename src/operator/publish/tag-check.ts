@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import { type LocalGitContext, readCheckout } from '../../command-line/local-git.ts'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
+import { mayHoldSecrets } from '../../terraform/module-archive/local-secrets.ts'
 import {
   createPublishFileMatcher,
   formatPathListMessage,
@@ -9,7 +10,6 @@ import {
   listPathPrefixes,
   type ModuleFileSelection,
   type ModulePublishOptions,
-  mayHoldSecrets,
 } from './module-selection.ts'
 import { findModuleTags, hasGitTags } from './module-tags.ts'
 import { hasContentOfGitObject, listGitDifferences } from './tag-differences.ts'

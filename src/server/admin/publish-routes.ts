@@ -1,6 +1,6 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
-import { PublishQuery, PublishResult } from '../../admin-api/publish.ts'
+import { FILES_CHOSEN_HEADER, PublishQuery, PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
 import { matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import {
@@ -25,6 +25,12 @@ const publishing = defineAdminRoute({
     'For a provider, the body is a tar of its release files. For a module, it is a tar, tar.gz or zip of its directory. A version is never replaced.',
   request: {
     query: PublishQuery,
+    headers: z.object({
+      [FILES_CHOSEN_HEADER]: z.string().optional().meta({
+        description:
+          '`true` if the sender has chosen each file of a module, as `terramirror publish` does. Otherwise, a file such as `.env` or `terraform.tfvars` needs `force`.',
+      }),
+    }),
     body: { required: true, content: { 'application/x-tar': { schema: z.string().meta({ format: 'binary' }) } } },
   },
   responses: { 200: defineJsonResponse(PublishResult, 'The version is published.') },
@@ -55,7 +61,9 @@ export function createPublishRoutes(parts: Pick<AdminOperations, 'publish'>): Op
     await change.begin(change.target, { force })
     const body = enforceMinimumUploadRate(streamRequestBody(incoming))
     const hasLength = incoming.headers['content-length'] !== undefined
-    const result = await parts.publish({ ...item, version }, body, { signal, authorize, force, hasLength })
+    const areFilesChosen = context.req.valid('header')[FILES_CHOSEN_HEADER] === 'true'
+    const options = { signal, authorize, force, hasLength, areFilesChosen }
+    const result = await parts.publish({ ...item, version }, body, options)
     change.target = `${address} ${result.version}`
     if (result.outcome === 'published') change.note('added', [change.target])
     return context.json(result, 200)

@@ -9,7 +9,9 @@ import { hasErrorCode, MirrorError } from '../../base/errors.ts'
 import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
 import { decodeText } from '../../base/files/text-file.ts'
+import { listFirst } from '../../base/list-first.ts'
 import { validateModuleCode } from '../../terraform/hcl/module-check.ts'
+import { mayHoldSecrets } from '../../terraform/module-archive/local-secrets.ts'
 import { formatItemAddress, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
@@ -41,6 +43,7 @@ import {
 } from './releases.ts'
 
 const MAX_FILES = 100
+const MAX_NAMED = 20
 /** All packages of a release together may be this many times as large as `archives.maxArchiveSize`. */
 const MAX_RELEASE_ARCHIVES = 4
 
@@ -60,6 +63,8 @@ export interface PublishUpload {
   readonly body: AsyncIterable<Uint8Array>
   /** True if the request declared the length of `body`. */
   readonly hasLength?: boolean | undefined
+  /** True if the sender has chosen a module's files, so that any local settings among them are intended. */
+  readonly areFilesChosen?: boolean | undefined
   /** Publishes a release that looks broken, with warnings. */
   readonly force: boolean
   /**
@@ -160,7 +165,9 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   })
   assertAcceptable(findBrokenModuleSymlinks('the module', tree))
   const findings = await validateModuleCode(tree.files, { signal })
-  const warnings = [...assertUsableUnlessForced(findings.errors, upload), ...findings.warnings, ...tree.changes]
+  const secrets = upload.areFilesChosen ? [] : describeLocalSecrets(tree)
+  const overridden = assertUsableUnlessForced([...secrets, ...findings.errors], upload)
+  const warnings = [...overridden, ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, parts, {
@@ -175,6 +182,14 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
     add: () => store.addModule(address, version, archive),
   })
   return { ...result, platforms: [], warnings }
+}
+
+/** Leaving the files out instead could break a module that reads one, and a version can never be completed. */
+function describeLocalSecrets({ files }: ModuleFileTree): string[] {
+  const paths = [...files.keys()].filter(mayHoldSecrets)
+  if (paths.length === 0) return []
+  const names = listFirst(paths, MAX_NAMED)
+  return [`These files may hold secrets or local settings, so they should be left out of the upload: ${names}.`]
 }
 
 /**

@@ -22,7 +22,7 @@ export interface PublishOperationParts {
   readonly log: Log
 }
 
-interface PublishOperationOptions extends Pick<PublishUpload, 'signal' | 'force' | 'hasLength'> {
+interface PublishOperationOptions extends Pick<PublishUpload, 'signal' | 'force' | 'hasLength' | 'areFilesChosen'> {
   readonly authorize: (address: string) => void
 }
 
@@ -32,7 +32,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
   return async (
     item: ItemSelector,
     body: AsyncIterable<Uint8Array>,
-    { signal: cancelSignal, authorize, force, hasLength }: PublishOperationOptions,
+    { signal: cancelSignal, authorize, ...options }: PublishOperationOptions,
   ): Promise<PublishResult> => {
     const { hostname } = item.address
     const origin = inHouse.find(hostname)
@@ -45,7 +45,7 @@ export function createPublishOperation(parts: PublishOperationParts) {
     }
     const signal = AbortSignal.any([cancelSignal, shutdown])
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
-    const result = await origin.publish({ item, body, force, hasLength, signal, findInstalled: findUsed })
+    const result = await origin.publish({ ...options, item, body, signal, findInstalled: findUsed })
     await dispatchByItemKind(kinds, item)
       .fetchList(createInternalRequestContext())
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
