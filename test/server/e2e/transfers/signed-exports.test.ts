@@ -447,6 +447,44 @@ describe.runIf(hasGpg)('signed exports', () => {
     await expect.poll(status).toBe(200)
   })
 
+  test.each([false, true])(
+    'a seed file lifts no ban until a trusted key signs it (seedInPlace: %s)',
+    async (seedInPlace) => {
+      const policy = { versions: { '*/acme/two': '!= 1.0.0' } }
+      await using source = await startMirror({ ...testbed.options({ policy }), directory: testbed.newPath() })
+      await source.archive('acme/one', '1.0.0', 'linux_amd64')
+      const exportFromSource = async () => {
+        const file = testbed.newPath()
+        await runAdminCommand(source, 'export', file)
+        return await readFile(file)
+      }
+      const banning = await exportFromSource()
+      await source.reload(testbed.options({}).config ?? {})
+      const lifting = await exportFromSource()
+
+      const directory = testbed.newPath()
+      const seed = join(directory, 'seed')
+      await writeFiles(
+        { ...signed(tar, armored([rsa])), 'b.tar': banning, 'b.tar.sig': gpg.sign(banning, [rsa]) },
+        seed,
+      )
+      await using mirror = await startMirror({
+        ...testbed.options({ seed, seedInPlace, trustedExportKeys: trusted }),
+        directory,
+      })
+      const status = async () => (await mirror.archive('acme/two', '1.0.0', 'linux_amd64')).status
+      expect(await status()).toBe(404)
+
+      // The signature comes first, so that the import cannot fail for the lack of one.
+      await writeFiles({ 'c.tar.sig': gpg.sign(lifting, [untrusted]) }, seed)
+      await writeFiles({ 'c.tar': lifting }, seed)
+      await expect.poll(() => mirror.logText).toContain('could not import the seed')
+      expect(await status()).toBe(404)
+      await writeFiles({ 'c.tar.sig': gpg.sign(lifting, [rsa]) }, seed)
+      await expect.poll(status).toBe(200)
+    },
+  )
+
   test('doctor warns if an imported seed is no longer validly signed by a trusted key', async () => {
     const directory = testbed.newPath()
     const trusting = (user: string) => ({
