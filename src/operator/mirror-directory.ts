@@ -1,9 +1,10 @@
-import { createReadStream, existsSync } from 'node:fs'
+import { createReadStream, type Dirent, existsSync } from 'node:fs'
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { writeUserFileAtomically } from '../base/files/replace-user-file.ts'
+import { getErrnoCode } from '../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../base/files/tar.ts'
 import { readTextFile } from '../base/files/text-file.ts'
 import { parseJsonObject } from '../base/json.ts'
@@ -15,6 +16,9 @@ import {
   MirrorDirectoryContents,
 } from '../terraform/protocol/mirror-directory-contents.ts'
 
+/** The deepest package is an unpacked one: `HOST/NAMESPACE/TYPE/VERSION/OS_ARCH`. */
+const MAX_DEPTH = 5
+const NOT_A_DIRECTORY = ['ENOENT', 'ENOTDIR', 'ELOOP']
 const LOCK_FILE = '.terraform.lock.hcl'
 /** Exists while an export writes to the directory. Clients ignore files at the top level. */
 const UNFINISHED_FILE = '.terramirror-unfinished'
@@ -38,17 +42,7 @@ export async function scanProviderMirrorDirectory(path: string): Promise<Provide
       `${path} is incomplete, because an export to it has not finished; run that export again, or delete ${marker} to import what is there`,
     )
   }
-  const archives: string[] = []
-  const contents = new MirrorDirectoryContents()
-  for (const entry of await readdir(path, { recursive: true, withFileTypes: true })) {
-    const file = join(entry.parentPath, entry.name)
-    const name = relative(path, file).replaceAll(sep, '/')
-    if (contents.addEntry(name, { isFile: entry.isFile() })) archives.push(name)
-    // Reading a pipe could take forever.
-    const mayBeText = entry.isFile() || entry.isSymbolicLink()
-    if (mayBeText && isMirrorDirectoryMetadataPath(name))
-      contents.addMetadata(name, await readTextFile(file).catch(() => ''))
-  }
+  const { archives, contents } = await readContents(path, await readdir(path, { recursive: true, withFileTypes: true }))
   const skipped = contents.listSkipped()
   if (archives.length + skipped.length === 0) {
     const expected = 'HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip'
@@ -60,6 +54,46 @@ export async function scanProviderMirrorDirectory(path: string): Promise<Provide
   if (unreadable !== undefined) printNotice(`${path}: ${unreadable}`)
   const sizes = await Promise.all(archives.map(async (name) => (await stat(join(path, name))).size))
   return { path, archives: archives.sort(), skipped, bytes: sizes.reduce((sum, size) => sum + size, 0) }
+}
+
+/** The versions that clients find in a directory, whoever wrote them, as `ADDRESS VERSION`. It need not exist. */
+export async function listProviderVersionsInDirectory(path: string): Promise<string[]> {
+  const { contents } = await readContents(path, await listReadableEntries(path, MAX_DEPTH))
+  return contents.listVersions()
+}
+
+/** A volume or a web server's root can have directories of other users, such as `lost+found`. */
+async function listReadableEntries(path: string, depth: number): Promise<Dirent[]> {
+  const entries = await readdir(path, { withFileTypes: true }).catch((error: unknown) => {
+    const code = getErrnoCode(error)
+    if (code === 'EACCES' || code === 'EPERM')
+      printNotice(`cannot read ${path} (${code}), so its providers are unknown`)
+    else if (!NOT_A_DIRECTORY.includes(code ?? '')) throw error
+    return []
+  })
+  if (depth === 1) return entries
+  const below: Dirent[][] = []
+  for (const entry of entries) {
+    // An export writes through a link, and a web server follows it.
+    const mayHavePackages = entry.isDirectory() || entry.isSymbolicLink()
+    if (mayHavePackages) below.push(await listReadableEntries(join(path, entry.name), depth - 1))
+  }
+  return [...entries, ...below.flat()]
+}
+
+async function readContents(path: string, entries: readonly Dirent[]) {
+  const archives: string[] = []
+  const contents = new MirrorDirectoryContents()
+  for (const entry of entries) {
+    const file = join(entry.parentPath, entry.name)
+    const name = relative(path, file).replaceAll(sep, '/')
+    if (contents.addEntry(name, { isFile: entry.isFile() })) archives.push(name)
+    // Reading a pipe could take forever.
+    const mayBeText = entry.isFile() || entry.isSymbolicLink()
+    if (mayBeText && isMirrorDirectoryMetadataPath(name))
+      contents.addMetadata(name, await readTextFile(file).catch(() => ''))
+  }
+  return { archives, contents }
 }
 
 /**

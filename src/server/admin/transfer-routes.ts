@@ -8,6 +8,8 @@ import { z } from 'zod'
 import { findImportFailure } from '../../admin-api/import-failure.ts'
 import { IncrementalExportRequest } from '../../admin-api/incremental-export.ts'
 import {
+  BannedItems,
+  BannedItemsQuery,
   ExportQuery,
   ImportFailureResponse,
   ImportQuery,
@@ -42,7 +44,7 @@ const exporting = defineAdminRoute({
   operationId: 'export',
   summary: 'Exports cached and in-house items, with their checksums and signatures, as a tar for another mirror.',
   description:
-    'Unless `strict` is false, an export that is empty, has a gap or has an incomplete pin set fails with `EXPORT_INCOMPLETE` (422), and `problems` has the causes.',
+    'Unless `strict` is false, an export that is empty, has a gap or has an incomplete pin set fails with `EXPORT_INCOMPLETE` (422), and `problems` has the causes. So does every export while the last reload is rejected.',
   tags,
   request: { query: ExportQuery },
   responses: {
@@ -83,6 +85,17 @@ const exportingIncrement = defineAdminRoute({
   request: { query: ExportQuery.omit({ layout: true }), body: defineJsonBody(IncrementalExportRequest) },
 })
 
+const listingBanned = defineAdminRoute({
+  method: 'get',
+  path: '/banned',
+  operationId: 'listBanned',
+  summary: 'Lists which of the given versions are banned, even if they are not cached.',
+  description: 'Like an export, it fails with `EXPORT_INCOMPLETE` (422) while the last reload is rejected.',
+  tags,
+  request: { query: BannedItemsQuery },
+  responses: { 200: defineJsonResponse(BannedItems, 'The banned versions.') },
+})
+
 const importing = defineAdminRoute({
   method: 'post',
   path: '/import',
@@ -98,7 +111,7 @@ const importing = defineAdminRoute({
   },
 })
 
-/** Transfers between mirrors: `/export`, `/import`. */
+/** Transfers between mirrors: `/export`, `/banned`, `/import`. */
 export function createExportImportRoutes(
   parts: Pick<AdminOperations, 'export' | 'import' | 'replica'>,
 ): OpenAPIHono<AdminHonoEnv> {
@@ -160,6 +173,11 @@ export function createExportImportRoutes(
   routes.openapi(exportingIncrement, (context) =>
     sendExport(context, { layout: 'export', ...context.req.valid('query'), ...context.req.valid('json') }),
   )
+  routes.openapi(listingBanned, (context) => {
+    const { item, strict } = context.req.valid('query')
+    const banned = parts.export.selectBanned([item].flat(), { strict: strict === 'true' })
+    return context.json({ banned }, 200)
+  })
   routes.openapi(importing, async (context) => {
     const { incoming } = context.env
     const { change } = context.var

@@ -57,6 +57,12 @@ export class MirrorDirectoryContents {
     return `cannot read ${listFirst(this.#unreadable, MAX_NAMED)} as JSON, so a missing zip may go unnoticed; run "providers mirror" again`
   }
 
+  /** Each version that has a package or is in an `index.json`, as `ADDRESS VERSION`, sorted. */
+  listVersions(): string[] {
+    const lines = [...this.#packed, ...this.listSkipped()]
+    return [...new Set(lines.map((line) => line.split(' ', 2).join(' ')))].sort()
+  }
+
   /**
    * The packages that clients find but an import does not read, as sorted lines for `warm --from-file`. A version's
    * file counts only if `index.json` lists it, because `providers mirror` leaves those of deleted versions behind.

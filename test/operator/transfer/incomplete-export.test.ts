@@ -31,6 +31,9 @@ let api: StubAdminServer
 
 beforeAll(async () => {
   api = await StubAdminServer.start()
+  // As a mirror of 2.0.0 responds.
+  const unknownRoute = { error: 'no route', code: 'ROUTE_NOT_FOUND', request_id: 'req-1', base_url: '/admin/api/v1/' }
+  api.route('GET banned', () => ({ status: 404, body: unknownRoute }))
   const { privateKey } = await generateKey({ userIDs: { name: 'Transfers' } })
   await writeFile(`${api.directory}/key.asc`, privateKey)
 })
@@ -77,6 +80,13 @@ test('an import rejects a directory until the export to it has finished', async 
 
   expect(await runExport(TAR, ...args)).toMatchObject({ code: 0 })
   expect(await readdir(directory.path)).toEqual(['registry.example.test'])
+})
+
+test('an export to a directory says so if the mirror is too old to check it for bans', async () => {
+  await using directory = await createTempDirectory()
+  const args = [directory.path, '--layout', 'mirror']
+  expect(await runExport(TAR, ...args)).toMatchObject({ code: 0, stderr: '' })
+  expect(await runExport(TAR, ...args)).toMatchObject({ code: 0, stderr: expect.stringContaining('is too old') })
 })
 
 test('an export fails for the gaps that a mirror only reports in a header, unless it has --no-strict', async () => {

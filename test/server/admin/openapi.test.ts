@@ -106,6 +106,7 @@ describe('responses and the OpenAPI document', () => {
     ['/packages/{origin}/{namespace}/{type}/{version}/{platform}', 'delete', `${WIDGET}/1.0.0/linux_amd64`, {}, 200],
     ['/modules/{origin}/{namespace}/{name}/{system}', 'delete', VPC, {}, 200],
     ['/modules/{origin}/{namespace}/{name}/{system}/{version}', 'delete', `${VPC}/1.0.0`, {}, 200],
+    ['/banned', 'get', '/banned?item=registry.example.test/acme/widget+1.0.0', {}, 200],
     ['/import', 'post', '/import', { body: 'a tar' }, 422],
     ['/publish', 'post', '/publish?address=tf.acme.example/team/tool', { body: 'a tar' }, 200],
     ['/unpublish', 'get', '/unpublish?address=tf.acme.example/team/tool&version=1.0.0', {}, 200],

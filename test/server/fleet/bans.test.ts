@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
@@ -53,4 +54,15 @@ test('an imported ban holds at every replica, and any exporting replica lifts it
   expect(await runAdminCommand(unlucky, 'import', 'week-3.tar')).toMatchObject({ code: 1 })
   unlucky.link.fault = undefined
   await expect.poll(() => listVersions(importing)).toEqual(['1.0.0', '2.0.0'])
+})
+
+test('a replica that has rejected its reload exports nothing and names itself, while another replica exports', async () => {
+  await using fleet = await openFleet()
+  const [accepting, rejecting] = [await fleet.start(), await fleet.start()]
+  await cacheWidgetInBucket(fleet, accepting, '1.0.0')
+  await rejecting.reload({ misspelled: true })
+  const { replica } = (await requestAdmin(rejecting, '/stats')).json
+  const stderr = expect.stringContaining(`the replica ${replica} has rejected the last change`)
+  expect(await runAdminCommand(rejecting, 'export', 'week-1.tar')).toMatchObject({ code: 1, stderr })
+  await run(accepting, 'export', 'week-1.tar')
 })

@@ -5,6 +5,7 @@ import { zipSync } from 'fflate'
 import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
 import { openBucket } from '../../../src/server/store/bucket/open-bucket.ts'
 import {
+  type InProcessTestMirror,
   NO_PUBLIC_ROOTS_ENV,
   type SpawnedMirror,
   spawnMirror,
@@ -70,7 +71,7 @@ export class TestFleet implements AsyncDisposable {
   }
 
   /** Starts a replica inside this process. */
-  start(options: TestReplicaOptions = {}): Promise<TestReplica> {
+  start(options: TestReplicaOptions = {}): Promise<TestReplica<InProcessTestMirror>> {
     return this.#add(startMirror, options)
   }
 

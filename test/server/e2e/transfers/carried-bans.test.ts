@@ -1,4 +1,4 @@
-import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { EXPLAIN_MISSING_VERSION_PATH } from '../../../../src/terraform/protocol/missing-version.ts'
@@ -191,9 +191,24 @@ describe.runIf(findGitHttpBackend())('the bans that an export carries', () => {
     expect(await listVersions(inner)).toEqual(ALL_VERSIONS)
   })
 
-  test('are those from before a rejected reload, and the export says so', async () => {
+  test('are never those from before a rejected reload, unless the export has --no-strict', async () => {
+    await run(online, 'pin', 'set', 'widget', `${WIDGET} 1.0.0`)
     await configure(online, { policy: { versions: { [WIDGET]: 'not 1.1.0' } } })
-    expect(await run(online, 'export', testbed.newPath())).toContain('so the export has the bans from before')
+    const cause = 'the mirror has rejected the last change to its configuration'
+    const directory = testbed.newPath()
+    await mkdir(directory)
+    for (const flags of [[], ['--pins=widget'], ['--after', files.before], ['--layout=mirror']]) {
+      const { code, stderr } = await runAdminCommand(online, 'export', join(directory, 'out'), ...flags)
+      expect([code, stderr]).toEqual([1, expect.stringContaining(cause)])
+      expect(stderr).not.toMatch(/--no-strict|pin set/)
+    }
+    expect(await readdir(directory)).toEqual([])
+    for (const path of ['/export', '/export?pins=widget&allowIncompleteSets=true', `/banned?item=${WIDGET}+1.1.0`]) {
+      const json = { code: 'EXPORT_INCOMPLETE', problems: [expect.stringContaining(cause)] }
+      expect(await requestAdmin(online, path)).toMatchObject({ status: 422, json })
+    }
+    expect(await run(online, 'export', testbed.newPath(), '--no-strict')).toContain(cause)
+    await exportUnder(undefined)
   })
 
   test('are only reported by an online mirror', async () => {

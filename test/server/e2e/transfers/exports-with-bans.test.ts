@@ -1,4 +1,4 @@
-import { readdir } from 'node:fs/promises'
+import { readdir, symlink } from 'node:fs/promises'
 import { beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
@@ -61,13 +61,52 @@ describe.runIf(findGitHttpBackend())('each kind of ban', () => {
   test('a static directory lacks a banned version, and a chain regains it when the ban is lifted', async () => {
     await ban('widget')
     const directory = airGap.testbed.newPath()
-    expect(await airGap.run('export', directory, '--layout=mirror')).toContain('export to an empty one')
+    expect(await airGap.run('export', directory, '--layout=mirror')).toContain(LEFT_OUT)
     expect(await readdir(`${directory}/${ACME}`)).toEqual(['good'])
     const during = await airGap.export('--pins=kinds')
     await setPolicy({})
     expect((await airGap.inspectExport('--pins=kinds', '--after', during)).names).toContain(
       `${ACME}/widget 1.1.0 linux_amd64`,
     )
+  })
+})
+
+describe('an export to a static directory', () => {
+  const GONE = `${ACME}/gone`
+  const exportInto = (directory: string, ...args: string[]) =>
+    runAdminCommand(airGap.online, 'export', directory, 'acme/good', '--layout=mirror', ...args)
+  const zipOf = (version: string) => `${GONE}/terraform-provider-gone_${version}_plan9_arm.zip`
+
+  test.each([
+    ['a zip', { [zipOf('1.1.0')]: '' }],
+    ['an unpacked package', { [`${GONE}/1.1.0/linux_amd64/terraform-provider-gone`]: '' }],
+    ['an entry of index.json', { [`${GONE}/index.json`]: '{"versions":{"1.1.0":{}}}' }],
+  ])('fails and changes nothing if it has %s of a banned version that is not cached', async (_, files) => {
+    // More versions than one request can name.
+    const allowed = Array.from({ length: 30 }, (_, patch) => [zipOf(`1.0.${patch}`), ''])
+    const directory = await airGap.write({ ...files, ...Object.fromEntries(allowed) })
+    const before = await readdir(directory, { recursive: true })
+    await ban('gone')
+    const stderr = expect.stringMatching(`: ${GONE} 1.1.0\\. .*export to an empty directory`)
+    expect(await exportInto(directory)).toMatchObject({ code: 1, stderr })
+    expect(await exportInto(directory, '--no-strict')).toMatchObject({ code: 1, stderr })
+    expect(await readdir(directory, { recursive: true })).toEqual(before)
+  })
+
+  test('looks for banned versions behind a link', async () => {
+    const [directory, target] = [await airGap.write({ 'index.html': '' }), await airGap.write({ [zipOf('1.1.0')]: '' })]
+    await symlink(`${target}/${REGISTRY_HOST}`, `${directory}/${REGISTRY_HOST}`)
+    await ban('gone')
+    expect(await exportInto(directory)).toMatchObject({ code: 1, stderr: expect.stringContaining(`${GONE} 1.1.0`) })
+  })
+
+  test.each([
+    { versions: { [GONE]: '!= 1.2.0' } },
+    { versions: { [GONE]: '!= 1.1.0' }, enforce: false },
+    { providers: { include: [`${ACME}/good`] } },
+  ])('succeeds if %j bans nothing in it', async (policy) => {
+    await setPolicy(policy)
+    expect(await exportInto(await airGap.write({ [zipOf('1.1.0')]: '' }))).toMatchObject({ code: 0, stderr: '' })
   })
 })
 
