@@ -1,7 +1,7 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshConflict, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
-import { hasErrorCode } from '../../base/errors.ts'
+import { hasErrorCode, invalidRequestError } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import {
   formatItemName,
@@ -77,7 +77,7 @@ const refresh = defineAdminRoute({
     200: defineJsonResponse(RefreshResult, 'The result of the refresh.'),
     409: defineJsonResponse(
       RefreshConflict,
-      'The origin offers different content, and `accept` was not given: nothing is replaced.',
+      'The origin offers different content, and `accept` was not given, or was given with another `offer`: nothing is replaced.',
     ),
   },
 })
@@ -109,14 +109,15 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
     })
   }
   routes.openapi(refresh, async (context) => {
-    const { accept, ...rest } = splitVersionFromAddress(context.req.valid('json'))
+    const { accept, offer, ...rest } = splitVersionFromAddress(context.req.valid('json'))
     const audit = context.var.change
     await audit.begin(redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH), {
       // Without a version, nothing can be accepted.
       accept: accept && rest.version !== undefined,
     })
+    if (offer !== undefined && !accept) throw invalidRequestError('offer accepts nothing by itself; set accept too')
     try {
-      return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, audit })), 200)
+      return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, offer, audit })), 200)
     } catch (error) {
       if (!hasErrorCode(error, 'ACCEPT_REQUIRED')) throw error
       const logContext = getRequestLogContext(context.env.incoming)

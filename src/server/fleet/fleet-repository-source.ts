@@ -39,6 +39,7 @@ interface Update {
   /** The bucket's record when the update began. */
   readonly seen: SharedRepositoryRecord
   readonly accepted?: string | undefined
+  readonly offer?: string | undefined
   readonly wanted?: RepositoryUpdateOptions['wanted']
   readonly signal: AbortSignal
 }
@@ -232,10 +233,11 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
   }
 
   async #options(update: Update): Promise<RepositoryUpdateOptions> {
-    const { address, seen, accepted, wanted, signal } = update
+    const { address, seen, accepted, offer, wanted, signal } = update
     return {
       releases: await this.#sharedTags.merge(address, seen),
       accepted,
+      offer,
       wanted,
       signal,
       freeze: (proposed) => this.#freeze(update, proposed),

@@ -22,6 +22,8 @@ export interface RepositoryUpdateOptions {
   readonly releases: ReleaseTagCommits
   /** A release tag that may follow its origin this time. */
   readonly accepted?: string | undefined
+  /** Limits that to one commit. See `ReplaceOptions`. */
+  readonly offer?: string | undefined
   /** Also fetched, if the origin has them: full ids of commits on no branch, and refs like `refs/pull/7/head`. */
   readonly wanted?: readonly string[] | undefined
   /** Gets the address that the origin redirects to, even if it is not followed; undefined if there is no redirect. */

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
+import { identifyOffer, type OfferedContents } from '../../../base/offer.ts'
 import { parseSha256OrThrow, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
@@ -65,16 +66,22 @@ export function findChangedReleaseFiles({ cached, offered }: ReleaseRecordCandid
   return [...changed.values()]
 }
 
-/** The error for a changed file. It names both digests. */
+export function toOfferedContents(files: readonly ChangedReleaseFile[]): OfferedContents {
+  return files.map(({ filename, offered }) => [filename, offered])
+}
+
+/** The error for a changed file, which may be one of several. It names both digests. */
 export function releaseChangedError(
   id: ProviderReleaseId,
   changed: ChangedReleaseFile,
+  all: readonly ChangedReleaseFile[] = [changed],
 ): MirrorError<'RELEASE_CHANGED'> {
+  const offer = identifyOffer(toOfferedContents(all))
   const { filename, cached, offered = 'not listed' } = changed
   const message = `${formatReleaseId(id)} was republished with different content: ${filename} was ${cached}, and is now ${offered}`
   const { version } = id
   const address = formatProviderAddress(id.address)
-  return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held: cached, offered })
+  return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held: cached, offered, offer })
 }
 
 /** The record for a candidate: the previous one with what is new, or a new generation if files changed. */

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { hasErrorCode, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { matchesOffer, type ReplaceOptions } from '../../../base/offer.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedProviderVersion } from '../../../terraform/protocol/provider-versions.ts'
@@ -20,6 +21,7 @@ import {
   type ReleaseRecordCandidate,
   type ReleaseWithVerificationFiles,
   releaseChangedError,
+  toOfferedContents,
   type VerificationFiles,
 } from './release-merge.ts'
 import {
@@ -49,7 +51,7 @@ export interface ReleaseRecordingResult {
   readonly changed?: {
     readonly files: readonly ChangedReleaseFile[]
     readonly adopted: boolean
-    readonly error: MirrorError
+    readonly error: MirrorError<'RELEASE_CHANGED'>
   }
 }
 
@@ -97,7 +99,7 @@ export class ReleaseRecorder {
     address: ProviderAddress,
     listed: ListedProviderVersion,
     offered: AuthenticatedRelease,
-    { replace = false } = {},
+    replacing: ReplaceOptions = { replace: false },
   ): Promise<ReleaseRecordingResult> {
     const id = { address, version: listed.version }
     reportVerification(formatReleaseId(id), offered, this.#parts)
@@ -108,8 +110,9 @@ export class ReleaseRecorder {
     const missing = listUnverifiedReleasePlatforms(offered)
     const candidate: ReleaseRecordCandidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
     const files = findChangedReleaseFiles(candidate)
+    const replace = replacing.replace && matchesOffer(replacing.offer, toOfferedContents(files))
     const adopted = replace || cached.frozen === undefined
-    const changed = files[0] && { files, adopted, error: releaseChangedError(id, files[0]) }
+    const changed = files[0] && { files, adopted, error: releaseChangedError(id, files[0], files) }
     if (changed && !replace) this.#reportChange(candidate, changed.error)
     if (changed && !adopted) {
       if (cached.release === undefined) throw changed.error

@@ -18,6 +18,7 @@ export interface RepositoryFetchRequest {
   readonly by: 'client' | 'operator'
   /** A release tag that may follow its origin. */
   readonly accepted?: string | undefined
+  readonly offer?: string | undefined
   readonly wanted?: RepositoryUpdateOptions['wanted']
 }
 
@@ -80,9 +81,9 @@ export function createOriginRepositorySyncStrategy({
     signal,
   })
   return {
-    async fetch(address, { accepted, wanted }, signal) {
+    async fetch(address, { accepted, offer, wanted }, signal) {
       if (sources.isSealed(address.host)) throw notCachedError(formatRepositoryAddress(address))
-      return await gitStore.update(address, { ...(await optionsFor(address, signal)), accepted, wanted })
+      return await gitStore.update(address, { ...(await optionsFor(address, signal)), accepted, offer, wanted })
     },
     import: async (address, bundle, signal) =>
       await gitStore.import(address, bundle, await optionsFor(address, signal)),

@@ -13,11 +13,10 @@ import { createInternalRequestContext } from '../../mirror/request-context.ts'
 import type { AllowedUpstreamSources } from '../../mirror/upstreams.ts'
 import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
 import { assertItemOriginServed, type CallerAccessView } from '../../mirror/view.ts'
-import type { OperationsByItemKind } from '../kinds/kind.ts'
+import type { AcceptOptions, OperationsByItemKind } from '../kinds/kind.ts'
 import type { CachedPlatforms } from './replaced-archives.ts'
 
-export interface RefreshOptions {
-  readonly accept: boolean
+export interface RefreshOptions extends AcceptOptions {
   /** With `accept`, gets what is cached right before the change. See `ReplacedArchiveFetcher`. */
   readonly onAccepting?: (cached: CachedPlatforms) => Promise<void>
 }
@@ -49,8 +48,8 @@ export class CachedItemRefresher {
    *   `STORAGE_*`
    */
   async refresh(
-    request: Omit<RefreshRequest, 'accept'>,
-    { accept, onAccepting }: RefreshOptions,
+    request: Pick<RefreshRequest, 'address' | 'version'>,
+    { accept, offer, onAccepting }: RefreshOptions,
   ): Promise<RefreshResult> {
     const { kinds, sources, view, defaultHost, deadlineMs } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
@@ -66,7 +65,7 @@ export class CachedItemRefresher {
       if (accept && operations.cachedPlatforms !== undefined)
         await onAccepting?.({ id: { ...item, version }, platforms: await operations.cachedPlatforms(version) })
       const parent = sources.parentOf?.(item.address.hostname)?.host
-      const refreshed = await operations.refresh(version, { accept }).catch((error: unknown) => {
+      const refreshed = await operations.refresh(version, { accept, offer }).catch((error: unknown) => {
         throw nameParent(error, parent)
       })
       return { address, version, ...refreshed }

@@ -6,7 +6,7 @@ import type { ConsoleItem } from './console-item.ts'
 import { buildConsoleUrl, type ConsolePageContext, stripDefaultOrigin } from './console-page.ts'
 import type { ItemAction } from './item-action.ts'
 import { renderLogMessageAsHtml } from './message.ts'
-import { describeAcceptConsequence, identifyOffer, listRefreshEffects } from './refresh-effects.ts'
+import { describeAcceptConsequence, listRefreshEffects } from './refresh-effects.ts'
 
 export const refreshItemAction: ItemAction = {
   usesRef: true,
@@ -23,9 +23,8 @@ export const refreshItemAction: ItemAction = {
     const name = stripDefaultOrigin(context, subject.nameWithRef)
     const back = buildConsoleUrl('item', { q: subject.nameWithRef })
     try {
-      const refresh = (accept: boolean) => context.operations.refresh.refresh(request, { accept, audit })
-      const shown = form.get('shown')
-      const result = await (shown === null ? refresh(form.has('accept')) : acceptIfShown(shown, refresh))
+      const options = { accept: form.has('accept'), offer: form.get('shown') ?? undefined, audit }
+      const result = await context.operations.refresh.refresh(request, options)
       return renderActionResultPage(`Refreshed ${name}`, listRefreshEffects(context, subject, result), back)
     } catch (error) {
       const { title, effects } = explainFailure(context, subject, error)
@@ -35,19 +34,6 @@ export const refreshItemAction: ItemAction = {
       return { ...renderActionResultPage(`${name} ${title}`, effects, back), status }
     }
   },
-}
-
-/**
- * Accepts a change only if the origin still has what the operator has seen.
- * @throws MirrorError `ACCEPT_REQUIRED` with the newer change
- */
-async function acceptIfShown<Result>(shown: string, refresh: (accept: boolean) => Promise<Result>): Promise<Result> {
-  try {
-    return await refresh(false)
-  } catch (error) {
-    if (!hasErrorCode(error, 'ACCEPT_REQUIRED') || identifyOffer(error.fields) !== shown) throw error
-    return await refresh(true)
-  }
 }
 
 function describeRefresh({ kind, version, ref, cached: { origin } }: ConsoleItem) {

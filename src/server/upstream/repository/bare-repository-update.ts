@@ -1,5 +1,6 @@
 import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { matchesOffer } from '../../../base/offer.ts'
 import { GitFailed } from '../git/git-command.ts'
 import { isGitNotFoundError } from '../git/git-failure.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
@@ -139,12 +140,13 @@ async function keepPinned(
 function proposeReleases(
   cached: GitBranchesAndTags,
   offered: GitBranchesAndTags,
-  { releases, accepted }: RepositoryUpdateOptions,
+  { releases, accepted, offer }: RepositoryUpdateOptions,
 ): ReleaseTagCommits {
   const collides = createRefNameConflictCheck(releases)
   const possible = (refs: GitBranchesAndTags) => [...getReleaseTags(refs)].filter(([tag]) => !collides(tag))
   const latest = possible(offered)
-  return new Map([...latest, ...possible(cached), ...releases, ...latest.filter(([tag]) => tag === accepted)])
+  const moved = latest.filter(([tag, commit]) => tag === accepted && matchesOffer(offer, [[tag, commit]]))
+  return new Map([...latest, ...possible(cached), ...releases, ...moved])
 }
 
 /** A ref that does not get its offered object gets a commit that is cached, or that comes with a tag. */

@@ -51,8 +51,8 @@ function createAddressOperations(address: ModuleAddress, parts: ModuleOperations
     },
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     explainVersion: (version) => explainModuleAvailability({ address, version }, parts),
-    async refresh(version, { accept }) {
-      const { before, record } = await archives.refetch({ address, version }, { hops: [], replace: accept })
+    async refresh(version, { accept, offer }) {
+      const { before, record } = await archives.refetch({ address, version }, { hops: [], replace: accept, offer })
       const { source: filename, digest: held } = before.state
       if (record.state.digest === held) return { outcome: 'unchanged', added: [], changes: [] }
       return { outcome: 'replaced', added: [], changes: [{ filename, held, offered: record.state.digest }] }
