@@ -1,5 +1,4 @@
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
 import { Worker } from 'node:worker_threads'
 import { hasErrorCode } from '../errors.ts'
 import { ignoreSignal } from '../runtime/service-signals.ts'
@@ -25,7 +24,7 @@ export async function serveLimitedTasks<Task>(perform: (task: Task, files: TaskF
   ignoreSignal('SIGUSR2')
   const settings: LimitedProcessSettings = JSON.parse(process.argv[2] ?? '')
   const watchdog = new Worker(WATCHDOG, { workerData: settings })
-  await Promise.all([once(watchdog, 'message'), volunteerForOomKiller()])
+  await once(watchdog, 'message')
   watchdog.unref()
   const watch = (task: WatchedTask): void => watchdog.postMessage(task)
   let received = new Map<string, string | undefined>()
@@ -50,10 +49,4 @@ async function attempt(work: () => unknown): Promise<TaskOutcome> {
     if (error instanceof RangeError) return { kind: 'exceeded', limit: 'size' }
     return { kind: 'failed', reason: 'had an internal error', detail: (error as Error).stack }
   }
-}
-
-/** If the machine runs out of memory, Linux then kills this process instead of its parent. */
-async function volunteerForOomKiller(): Promise<void> {
-  // A sandbox may forbid it. The limits still apply.
-  if (process.platform === 'linux') await writeFile('/proc/self/oom_score_adj', '1000').catch(() => undefined)
 }

@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { forEachConcurrently } from '../../base/concurrency/for-each-concurrently.ts'
 import { jobNotFoundError } from '../operations/jobs/background-job-service.ts'
-import { isEndedJobExpired } from '../operations/jobs/ended-jobs.ts'
+import { listExpiredJobs } from '../operations/jobs/ended-jobs.ts'
 import { isFinalJobState, type ReadonlyJob, type ReadonlyJobEvent } from '../operations/jobs/job.ts'
 import { JobItemList } from '../operations/jobs/job-items.ts'
 import { parseJobJournalItems } from '../operations/jobs/job-journal.ts'
@@ -105,14 +105,17 @@ export class FleetJobReader {
     const { records, bucket } = this.#store
     const ended = listed.filter(({ job }) => isFinalJobState(job.state))
     if (ended.length === 0) return
-    const expired = ended.filter(({ job }, rank) => isEndedJobExpired(job, { rank, now: bucket.now() }))
-    const usedChunks = new Map(ended.map((each) => [each.job.id, expired.includes(each) ? [] : each.pieces]))
+    const expired = listExpiredJobs(
+      ended.map(({ job }) => job),
+      bucket.now(),
+    )
+    const usedChunks = new Map(ended.map(({ job, pieces }) => [job.id, expired.includes(job) ? [] : pieces]))
     for await (const { key, modifiedAt } of records.scan(['journals'])) {
       const [, id = '', chunk = ''] = key
       const isLeftOver = usedChunks.get(id)?.includes(chunk) === false
       const isOrphan = !this.#seen.has(`jobs/${id}`) && bucket.now() - modifiedAt > ORPHAN_AFTER_MS
       if (isLeftOver || isOrphan) await records.delete(key)
     }
-    for (const { job } of expired) await records.delete(['jobs', job.id])
+    for (const { id } of expired) await records.delete(['jobs', id])
   }
 }

@@ -135,6 +135,13 @@ describe.runIf(process.platform === 'linux')('a process with limits', { timeout:
     await expectEnd(pid)
   })
 
+  test("is no more likely than its parent to be killed for memory, which would end the parent's whole unit", async () => {
+    const { limited, run } = create()
+    await run('echo')
+    const readScore = (pid: unknown) => readFile(`/proc/${pid}/oom_score_adj`, 'utf8')
+    expect(await readScore(limited.pid)).toBe(await readScore('self'))
+  })
+
   test('ends during a task if its parent is killed', async () => {
     await using directory = await mkdtempDisposable(join(tmpdir(), 'limited-'))
     const started = join(directory.path, 'started')

@@ -37,3 +37,23 @@ test.runIf(findGitHttpBackend())('warm notes git sources without a ref, and stil
   // A repository on the command line is not a source that init reads.
   expect((await warm(getGitItemName('leaf'))).stdout).not.toContain('note:')
 })
+
+test.runIf(findGitHttpBackend())('a shallow source without a ref is not covered if master differs', async () => {
+  await using testbed = await GitTestbed.open()
+  const repository = await testbed.publish('leaf')
+  repository.git('branch', 'master')
+  await using mirror = await testbed.start()
+  const warm = async (query: string) => {
+    await using directory = await TempSourceDirectory.create({
+      'main.tf': formatModuleCalls({ leaf: { source: `${LEAF}${query}` } }),
+    })
+    return await runAdminCommand(mirror, 'warm', directory.path)
+  }
+  expect(await warm('?depth=1')).toMatchObject({ code: 0 })
+
+  await repository.commit({ 'main.tf': '# newer than master' })
+  await runAdminCommand(mirror, 'refresh', getGitItemName('leaf'))
+  const stdout = expect.stringMatching(/installs master instead.*Add ref=main to the source/s)
+  expect(await warm('?depth=1')).toMatchObject({ code: 1, stdout })
+  expect([(await warm('?depth=1&ref=main')).code, (await warm('')).code]).toEqual([0, 0])
+})

@@ -7,11 +7,15 @@ import { identifyRootCall } from '../../cache/pins/pinned-set.ts'
 import type { ReadonlyJobItem } from '../jobs/job.ts'
 import type { PlatformSelection } from './parsed-warm-request.ts'
 
+/** Of all calls, in characters. Beyond it, the roots of an address count as unknown, which is always safe. */
+const MAX_LENGTH = 2_000_000
+
 /** Collects how the roots of one walk call each provider, module and repository. */
 export class RootCallTracker {
   readonly #platforms: Pick<RootCall, 'platforms'>
   readonly #callsByAddress = new Map<string, Map<string, RootCall>>()
   readonly #withUnknownRoots = new Set<string>()
+  #length = 0
 
   constructor(platforms: PlatformSelection) {
     this.#platforms = platforms === 'all' ? {} : { platforms: platforms.map(formatPlatform).sort() }
@@ -21,7 +25,11 @@ export class RootCallTracker {
   add(asked: Omit<RootCall, 'platforms'>, { isOfRoot }: { isOfRoot: boolean }): void {
     const address = toPinKey(asked.address)
     const call = { ...asked, ...this.#platforms }
-    if (isOfRoot) getOrCompute(this.#callsByAddress, address, () => new Map()).set(identifyRootCall(call), call)
+    const key = identifyRootCall(call)
+    const calls = getOrCompute(this.#callsByAddress, address, () => new Map<string, RootCall>())
+    if (isOfRoot && !calls.has(key)) this.#length += key.length
+    // A copy, because a part of a string would keep a whole file in memory for as long as the pin set has the call.
+    if (isOfRoot && this.#length <= MAX_LENGTH) calls.set(key, structuredClone(call))
     else this.#withUnknownRoots.add(address)
   }
 

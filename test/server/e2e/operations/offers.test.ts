@@ -26,7 +26,8 @@ const RELEASES: Record<string, (name: string) => Promise<Release>> = {
   }),
   module: async (name) => ({
     item: [`${REGISTRY_HOST}/acme/${name}/aws`, '1.0.0'],
-    republish: async (text) => publishModuleFiles(testbed.origin, `acme/${name}/aws`, '1.0.0', { 'main.tf': `# ${text}` }),
+    republish: async (text) =>
+      publishModuleFiles(testbed.origin, `acme/${name}/aws`, '1.0.0', { 'main.tf': `# ${text}` }),
   }),
   async tag(name) {
     const repository = await testbed.publish(name)
@@ -51,7 +52,9 @@ async function cacheAndChange(kind: string, name: string): Promise<Release> {
   const release = await RELEASES[kind]?.(name)
   if (release === undefined) throw new Error(`unknown kind: ${kind}`)
   await release.republish('first')
-  expect(await runAdminCommand(mirror, 'warm', release.item.join('@').replace('@v', '?ref=v'))).toMatchObject({ code: 0 })
+  expect(await runAdminCommand(mirror, 'warm', release.item.join('@').replace('@v', '?ref=v'))).toMatchObject({
+    code: 0,
+  })
   await release.republish('reviewed')
   return release
 }
@@ -64,36 +67,44 @@ describe.skipIf(findGitHttpBackend() === undefined)('refresh --accept --offer', 
   afterEach(() => testbed.origin.reset())
   afterAll(() => opened.disposeAsync())
 
-  test.each(Object.keys(RELEASES))('takes only the change of a %s that was shown, also after a restart', async (kind) => {
-    const { item, republish } = await cacheAndChange(kind, kind)
-    const shown = await refresh(...item)
-    await republish('not reviewed')
+  test.each(Object.keys(RELEASES))(
+    'takes only the change of a %s that was shown, also after a restart',
+    async (kind) => {
+      const { item, republish } = await cacheAndChange(kind, kind)
+      const shown = await refresh(...item)
+      await republish('not reviewed')
 
-    const rejected = await refresh(...item, ...shown.options)
-    expect(rejected.code, rejected.output).toBe(1)
-    expect(rejected.options).not.toEqual(shown.options)
-    await mirror.restart()
-    expect(await refresh(...item)).toMatchObject({ code: 1, options: rejected.options })
+      const rejected = await refresh(...item, ...shown.options)
+      expect(rejected.code, rejected.output).toBe(1)
+      expect(rejected.options).not.toEqual(shown.options)
+      await mirror.restart()
+      expect(await refresh(...item)).toMatchObject({ code: 1, options: rejected.options })
 
-    const replaced = { code: 0, output: expect.stringContaining('replaced') }
-    expect(await refresh(...item, ...rejected.options)).toMatchObject(replaced)
-  })
+      const replaced = { code: 0, output: expect.stringContaining('replaced') }
+      expect(await refresh(...item, ...rejected.options)).toMatchObject(replaced)
+    },
+  )
 
   test.each([
     ['provider', 'sums'],
-    ['module', 'moduleDownload'],
-  ] as const)('fetches a %s once, so that the origin cannot show one change and deliver another', async (kind, request) => {
-    const { item } = await cacheAndChange(kind, `once-${kind}`)
-    const { options } = await refresh(...item)
-    testbed.origin.reset()
-    expect(await refresh(...item, ...options)).toMatchObject({ code: 0 })
-    expect(testbed.origin.count(request)).toBe(1)
-  })
+    ['module', 'module-download'],
+  ] as const)(
+    'fetches a %s once, so that the origin cannot show one change and deliver another',
+    async (kind, request) => {
+      const { item } = await cacheAndChange(kind, `once-${kind}`)
+      const { options } = await refresh(...item)
+      testbed.origin.reset()
+      expect(await refresh(...item, ...options)).toMatchObject({ code: 0 })
+      expect(testbed.origin.count(request)).toBe(1)
+    },
+  )
 
   test("a repository's refresh prints the command that accepts each moved tag", async () => {
     const { item } = await cacheAndChange('tag', 'listed')
     const [, command = ''] = /terramirror refresh (.* --offer .*)/.exec((await refresh(item[0])).output) ?? []
-    expect(await refresh(...command.split(' '))).toMatchObject({ code: 0, output: expect.stringContaining('replaced') })
+    const args = command.replaceAll("'", '').split(' ')
+    expect(await refresh(...args.with(1, 'v1.0.O'))).toMatchObject({ code: 1 })
+    expect(await refresh(...args)).toMatchObject({ code: 0, output: expect.stringContaining('replaced') })
   })
 
   test('an offer is rejected without accept, and so is an empty one, as from an unset variable', async () => {

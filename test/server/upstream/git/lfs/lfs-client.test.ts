@@ -150,6 +150,19 @@ test('a link to a private address is rejected before any request', async () => {
   expect([error.code, store.requests]).toEqual(['UPSTREAM_REFUSED', []])
 })
 
+test('a link to a host that allowedHosts does not name is rejected before any request', async () => {
+  describeObject = (oid) => linkTo(`${storeUrl()}/${oid}`)
+  const error = await catchMirrorError(download([CONTENT], { allowedHosts: [] }))
+  expect([error.code, store.requests]).toEqual(['UPSTREAM_REFUSED', []])
+})
+
+test('a link without TLS is rejected before any request', async () => {
+  await using plain = await startRecordingServer(respond, { http: true })
+  describeObject = (oid) => linkTo(`http://127.0.0.1:${plain.port}/${oid}`)
+  const error = await catchMirrorError(download([CONTENT]))
+  expect([error.code, plain.requests]).toEqual(['UPSTREAM_REFUSED', []])
+})
+
 test('an expired link is replaced with a new one', async () => {
   describeObject = (oid) => linkTo(`${SITE}/${oid}?issue=${batches.length}`)
   intercept = ({ url }, response) => url?.endsWith('issue=1') && response.writeHead(403).end()
