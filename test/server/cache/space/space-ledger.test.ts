@@ -243,6 +243,40 @@ describe('reservations in a full cache', () => {
     expect(requests[1]?.state).toBe('granted')
   })
 
+  /** A module download reserves its archive, and then its working directory. */
+  async function startModule({ ledger }: FakeDisk) {
+    return { archive: await ledger.reserve(), directory: await ledger.reserve() }
+  }
+
+  it.each([{ maxSize: 8 * MB }, { minFree: 992 * MB }])(
+    'modules whose working directories exceed %o write their archives one at a time',
+    async (limits) => {
+      const disk = new FakeDisk(limits)
+      const modules = [await startModule(disk), await startModule(disk), await startModule(disk)]
+      for (const { directory } of modules) directory.set(3 * MB)
+      disk.free -= 9 * MB
+      const writes = modules.map(({ archive }) => trackState(archive.growTo(2 * MB)))
+      const newDownload = trackState(disk.ledger.reserve())
+      await flushEventLoop()
+      expect([...writes, newDownload].map(({ state }) => state)).toEqual(['granted', 'waits', 'waits', 'waits'])
+      modules[0]?.archive[Symbol.dispose]()
+      await flushEventLoop()
+      expect([...writes, newDownload].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits', 'waits'])
+    },
+  )
+
+  it('a module that waits for its working directory does not keep an earlier one from finishing', async () => {
+    const disk = new FakeDisk({ maxSize: 8 * MB })
+    const earlier = await startModule(disk)
+    earlier.directory.set(7.5 * MB)
+    // The first step of this archive exceeds the limit.
+    const later = trackState(startModule(disk))
+    await flushEventLoop()
+    const write = trackState(earlier.archive.growTo(2 * MB))
+    await flushEventLoop()
+    expect([write.state, later.state]).toEqual(['granted', 'waits'])
+  })
+
   it('a reservation fails quickly with an explanation if the cache is full and nothing can be evicted', async () => {
     const disk = new FakeDisk({ maxSize: 10 * MB })
     disk.pinned = 9 * MB
