@@ -10,12 +10,13 @@ import type { RepositoryFetchRequest, RepositorySyncStrategy } from '../mirror/r
 import type { RepositoryUpdater } from '../mirror/repositories/repository-updater.ts'
 import { notCachedError } from '../mirror/upstreams.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
-import type {
-  IncomingGitBundle,
-  MovedTag,
-  ReleaseTagCommits,
-  RepositoryUpdateOptions,
-  RepositoryUpdateResult,
+import {
+  type IncomingGitBundle,
+  isDeniedByGitHost,
+  type MovedTag,
+  type ReleaseTagCommits,
+  type RepositoryUpdateOptions,
+  type RepositoryUpdateResult,
 } from '../upstream/git-repository-store.ts'
 import { BucketGitBundleRemover } from './git-bundle-remover.ts'
 import { SharedGitBundleStore } from './shared-bundles.ts'
@@ -204,13 +205,19 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
   }
 
   async #fetchOnline(update: Update): Promise<RepositoryUpdateResult> {
-    const { gitStore } = this.#parts
+    const { gitStore, store } = this.#parts
     const { address, signal } = update
     const fetchFromOrigin = async (): Promise<RepositoryUpdateResult> =>
       await gitStore.update(address, await this.#options(update))
     const isRestored = !(await gitStore.has(address)) && (await this.#importBundle(update))
     const updated = await fetchFromOrigin().catch(async (error: unknown) => {
       if (!signal.aborted) await this.#importBundle(update)
+      // The bundle can lack the latest commits, and no successful update may follow that would upload them.
+      if (isDeniedByGitHost(error) && (await gitStore.has(address)))
+        store.retryPolicy.runInBackground(
+          'upload a git bundle',
+          this.#bundles.publish(address, { ...update, maxAgeMs: 0 }),
+        )
       throw error
     })
     // Another replica may have saved a release or a pinned commit that the origin has lost since.

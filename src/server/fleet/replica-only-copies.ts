@@ -1,7 +1,6 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import type { Log } from '../../base/log.ts'
-import type { CachedItem } from '../cache/inventory/cached-item.ts'
-import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import type { EvictableItem, OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 
 /** The longest that an eviction waits for the bucket. The request continues, and a later eviction uses its result. */
 const MAX_WAIT_MS = 500
@@ -10,11 +9,11 @@ const PAUSE_MS = 5_000
 /** How long the bucket's response about an item is used. */
 const RESULT_LIFETIME_MS = 60_000
 
-export interface ReplicaOnlyCopyLookupParts {
+export interface ReplicaOnlyCopyLookupParts<T> {
   /** Finds the items that their origins no longer have, from this replica's own records. */
-  readonly local: OnlyCopyLookup
-  /** See `saveItemInBucket`. */
-  readonly saveInBucket: (item: CachedItem) => Promise<boolean>
+  readonly local: OnlyCopyLookup<T>
+  /** True once the bucket has the item. See `saveItemInBucket`. */
+  readonly saveInBucket: (item: T) => Promise<boolean>
   readonly log: Log
 }
 
@@ -22,17 +21,17 @@ export interface ReplicaOnlyCopyLookupParts {
  * Finds the only copies in a replica's directory: items that neither their origins nor the bucket have, for example
  * because an upload has failed. The eviction of an item that its origin has never depends on the bucket.
  */
-export class ReplicaOnlyCopyLookup implements OnlyCopyLookup {
-  readonly #parts: ReplicaOnlyCopyLookupParts
-  readonly #results = new WeakMap<CachedItem, { readonly isSaved: boolean; readonly expiresAt: number }>()
+export class ReplicaOnlyCopyLookup<T extends EvictableItem> implements OnlyCopyLookup<T> {
+  readonly #parts: ReplicaOnlyCopyLookupParts<T>
+  readonly #results = new WeakMap<T, { readonly isSaved: boolean; readonly expiresAt: number }>()
   #overdueRequests = 0
   #pausedUntil = Number.NEGATIVE_INFINITY
 
-  constructor(parts: ReplicaOnlyCopyLookupParts) {
+  constructor(parts: ReplicaOnlyCopyLookupParts<T>) {
     this.#parts = parts
   }
 
-  peek(item: CachedItem): boolean | undefined {
+  peek(item: T): boolean | undefined {
     const isGoneAtOrigin = this.#parts.local.peek(item)
     if (!isGoneAtOrigin) return isGoneAtOrigin
     const isSaved = this.#isSaved(item)
@@ -40,8 +39,8 @@ export class ReplicaOnlyCopyLookup implements OnlyCopyLookup {
     return this.#mayQueryBucket ? undefined : true
   }
 
-  /** Uploads the item if the bucket lacks it. An item counts as an only copy until the bucket confirms it. */
-  async check(item: CachedItem): Promise<boolean> {
+  /** Uploads an archive if the bucket lacks it. An item counts as an only copy until the bucket confirms it. */
+  async check(item: T): Promise<boolean> {
     if (!(await this.#parts.local.check(item))) return false
     if (this.#isSaved(item) === undefined && this.#mayQueryBucket) await this.#waitBriefly(this.#save(item))
     return this.#isSaved(item) !== true
@@ -51,7 +50,7 @@ export class ReplicaOnlyCopyLookup implements OnlyCopyLookup {
     return this.#overdueRequests === 0 && performance.now() >= this.#pausedUntil
   }
 
-  #isSaved(item: CachedItem): boolean | undefined {
+  #isSaved(item: T): boolean | undefined {
     const result = this.#results.get(item)
     return result !== undefined && performance.now() < result.expiresAt ? result.isSaved : undefined
   }
@@ -65,7 +64,7 @@ export class ReplicaOnlyCopyLookup implements OnlyCopyLookup {
   }
 
   /** Never rejects. */
-  async #save(item: CachedItem): Promise<void> {
+  async #save(item: T): Promise<void> {
     const { saveInBucket, log } = this.#parts
     const warn = (cause: string, err?: unknown): void =>
       log.warn({ item: item.name, err }, `this replica keeps an item that cannot be fetched again, because ${cause}`)

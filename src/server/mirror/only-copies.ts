@@ -7,18 +7,22 @@ import type { Log } from '../../base/log.ts'
 import { type ItemAddress, parseFullItemAddress } from '../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { findMirroredProgramByHost } from '../../terraform/protocol/programs.ts'
+import { hasGitSourcePrefix } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { formatReleaseId, type ProviderReleaseId, parseItemName, toPackageId } from '../cache/item-name.ts'
-import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import type { EvictableItem, OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { ProviderReleaseRecord } from './providers/release-record.ts'
+import { hasStoredAbsence } from './repositories/last-update-tracker.ts'
 import type { AllowedUpstreamSources } from './upstreams.ts'
 import type { CachedVersionListState, OriginListResponse, OriginVersionList } from './version-list-cache.ts'
 
 /**
  * Why versions of one provider or module cannot be fetched again. The key is `VERSION` if the list lacks it, and
  * `VERSION DIGEST` if its files are gone. It is a separate record, because 1.0 drops unknown keys when it rewrites one.
+ * A git repository has only the key `repository`.
  */
 export const OnlyCopyMarks = z.record(z.string(), z.string())
 export type OnlyCopyMarks = z.infer<typeof OnlyCopyMarks>
@@ -38,27 +42,28 @@ export interface OnlyCopyTrackerParts {
   readonly local: OnlyCopyTracker | undefined
   readonly sources: AllowedUpstreamSources
   readonly peekList: (item: ItemAddress) => Promise<CachedVersionListState<OriginVersionList>>
+  readonly metadata: MetadataCache
   readonly log: Log
 }
 
 /** Remembers which cached items their origins no longer have. It never queries an origin, and observing never fails. */
-export class OnlyCopyTracker implements OnlyCopyLookup {
+export class OnlyCopyTracker implements OnlyCopyLookup<EvictableItem> {
   readonly #parts: OnlyCopyTrackerParts
   readonly #serial = new KeyedMutex()
   /** What `check` has found since the origin last responded, by address. */
-  readonly #known = new Map<string, WeakMap<CachedItem, boolean>>()
+  readonly #known = new Map<string, WeakMap<EvictableItem, boolean>>()
 
   constructor(parts: OnlyCopyTrackerParts) {
     this.#parts = parts
   }
 
-  peek(item: CachedItem): boolean | undefined {
+  peek(item: EvictableItem): boolean | undefined {
     return this.#known.get(addressOf(item.name))?.get(item)
   }
 
-  async check(item: CachedItem): Promise<boolean> {
+  async check(item: EvictableItem): Promise<boolean> {
     const known = getOrCompute(this.#known, addressOf(item.name), () => new WeakMap())
-    const isOnlyCopy = await this.#read(item)
+    const isOnlyCopy = 'digest' in item ? await this.#readArchive(item) : await this.#readRepository(item.name)
     known.set(item, isOnlyCopy)
     return isOnlyCopy
   }
@@ -85,6 +90,16 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     await this.#change(address, async (marks) => {
       for (const key of Object.keys(marks)) if (key.startsWith(`${version} `)) delete marks[key]
       if (cause !== undefined) for (const { digest } of archives) marks[`${version} ${digest}`] = cause
+    })
+  }
+
+  /** Records whether a git host has denied a cached repository, or has served it. */
+  async observeRepository(name: string, { isDenied }: { isDenied: boolean }): Promise<void> {
+    if (this.#isSidecar) return
+    await this.#parts.local?.observeRepository(name, { isDenied })
+    await this.#change(name, async (marks) => {
+      if (isDenied) marks.repository = 'denied'
+      else delete marks.repository
     })
   }
 
@@ -130,7 +145,7 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     }
   }
 
-  async #read({ name, digest, cachedAt }: CachedItem): Promise<boolean> {
+  async #readArchive({ name, digest, cachedAt }: CachedItem): Promise<boolean> {
     const { store, peekList } = this.#parts
     const id = parseItemName(name)
     if (id === undefined) return false
@@ -138,11 +153,24 @@ export class OnlyCopyTracker implements OnlyCopyLookup {
     const published = packageId && (await store.release(packageId))?.platforms[formatPlatform(packageId.platform)]
     if (published && 'lockFile' in published.authentication) return true
     const marks = await store.read(toKey(addressOf(name)))
-    if (marks !== undefined) return id.version in marks || `${id.version} ${digest}` in marks
-    // 1.0 wrote no marks, but its last list shows what it noticed.
+    if (marks !== undefined && (id.version in marks || `${id.version} ${digest}` in marks)) return true
+    // 1.0 wrote no marks, and a write can fail, but the last list shows what the mirror has noticed.
     const { found } = await peekList(id)
     const listed = found && found.at >= cachedAt ? this.#listedVersions(id, found) : undefined
     return listed?.includes(id.version) === false
+  }
+
+  async #readRepository(name: string): Promise<boolean> {
+    if (this.#isSidecar) return false
+    const { store, metadata } = this.#parts
+    const marks = await store.read(toKey(name))
+    // 2.0 wrote no marks for repositories, but it stored a 404.
+    return marks === undefined ? await hasStoredAbsence(metadata, name) : 'repository' in marks
+  }
+
+  /** A sidecar gets all repositories from its parent, which also denies them to ban them. */
+  get #isSidecar(): boolean {
+    return this.#parts.sources.parentOf !== undefined
   }
 
   /** Programs need no list, and a parent also hides versions to ban them. */
@@ -181,9 +209,9 @@ export function isWithdrawalError(error: unknown): boolean {
 }
 
 function addressOf(name: string): string {
-  return name.slice(0, name.indexOf(' '))
+  return hasGitSourcePrefix(name) ? name : name.slice(0, name.indexOf(' '))
 }
 
 function toKey(address: string): RecordKey {
-  return ['only-copies', ...address.split('/')]
+  return ['only-copies', ...address.replace('https://', '').split('/')]
 }

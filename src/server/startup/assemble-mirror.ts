@@ -31,9 +31,7 @@ export async function assembleMirror(options: ServerOptions) {
   const bans = await openBanServices(infrastructure, useCases.fleet)
   const access: AccessControl = new AccessControl(infrastructure, { ...useCases, importedBans: bans.imported })
   const git =
-    Object.keys(config.git).length === 0
-      ? undefined
-      : createGitRepositoryServices(infrastructure, access, useCases.fleet)
+    Object.keys(config.git).length === 0 ? undefined : createGitRepositoryServices(infrastructure, access, useCases)
   const parts = { ...infrastructure, ...useCases }
   const prefetch = await startNewReleasePrefetch(parts, access)
   const installer = openInstallerLazily(infrastructure, opened)
@@ -90,6 +88,7 @@ export async function assembleMirror(options: ServerOptions) {
       await fleetStore?.[Symbol.asyncDispose]()
       await prefetch?.stopped
       await Promise.all([closeCache(), access.idle(), inHouse.idle(), git?.updates.idle()])
+      await useCases.onlyCopyMarks.flush()
     },
   }
 }

@@ -6,7 +6,7 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { dispatchByItemKind, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { PackageId } from '../cache/item-name.ts'
-import type { OnlyCopyLookup } from '../cache/space/eviction-order.ts'
+import type { EvictableItem, OnlyCopyLookup } from '../cache/space/eviction-order.ts'
 import { PinnedCopyEvictor } from '../cache/space/pinned-copy-evictor.ts'
 import { ProviderArchiveBucketSync } from '../fleet/archive-replicator.ts'
 import { BucketCacheRemover } from '../fleet/bucket-cache-remover.ts'
@@ -63,7 +63,7 @@ export function createFleetServices(
   store: FleetStore,
   infrastructure: MirrorInfrastructure,
   releases: () => ProviderReleaseCache,
-  onlyCopies: () => OnlyCopyLookup,
+  onlyCopies: () => OnlyCopyLookup<EvictableItem>,
 ) {
   const { config, dataDirectory, blobs, holds, pins, removal, providerStore, moduleStore } = infrastructure
   const { sources, clientWork, metrics, shutdown, log } = infrastructure
@@ -129,7 +129,9 @@ export function createFleetServices(
     moduleVersions: versions.module,
     history: new SharedVersionDateStore(parts),
     onlyCopyStore: createSharedOnlyCopyStore(store, kinds),
-    unlessInBucket: (local: OnlyCopyLookup) => new ReplicaOnlyCopyLookup({ local, saveInBucket, log }),
+    saveInBucket,
+    unlessInBucket: <T extends EvictableItem>(local: OnlyCopyLookup<T>, save: (item: T) => Promise<boolean>) =>
+      new ReplicaOnlyCopyLookup({ local, saveInBucket: save, log }),
     issuerKeys: createSharedIssuerKeyStore(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),

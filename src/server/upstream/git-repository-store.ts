@@ -1,9 +1,21 @@
+import { isMirrorError } from '../../base/errors.ts'
 import type { ModuleFileTreeEntry } from '../../terraform/module-archive/module-tree.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 
 /** Starts the names of the tags with which a copy keeps commits reachable. The origin does not have them. */
 export const RETENTION_TAG_PREFIX = 'terramirror-kept/'
+
+/** What Gitea and GitLab say over ssh about a repository that is missing, or that the key may not read. */
+const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not be found or you don't have permission/i
+
+/** True if a host has deleted a repository or denies access, which look alike. Git's 403 is reported as a 401. */
+export function isDeniedByGitHost(error: unknown): boolean {
+  if (!isMirrorError(error)) return false
+  if (error.is('UPSTREAM_STATUS')) return [401, 404].includes(error.fields.upstreamStatus)
+  if (error.is('UPSTREAM_INVALID')) return HIDDEN_OVER_SSH.test(error.fields.reason)
+  return error.is('MODULE_NOT_FOUND')
+}
 
 /** The release tags of a repository with their commits. A release tag never moves once it was seen. */
 export type ReleaseTagCommits = ReadonlyMap<string, string>

@@ -158,7 +158,7 @@ describe.runIf(hasPrograms('git'))('an item that changes twice at its origin', (
 
   test.each(Object.entries(kinds))('a %s is an only copy, and is replaced only by what was shown', async (_, start) => {
     const { q, change } = await start()
-    expect((await open('purge', q)).text).toContain('until they are fetched again')
+    expect((await open('purge', q)).text).toContain('if the origin still has them')
     await change(200)
     const { text: shown } = await operator.post('refresh', { q })
     expect((await open('purge', q)).text).toContain('This deletes an only copy')

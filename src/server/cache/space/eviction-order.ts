@@ -2,12 +2,15 @@ import { setImmediate } from 'node:timers/promises'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { CachedItem } from '../inventory/cached-item.ts'
 
+/** An archive, or a git repository, which has no digest. */
+export type EvictableItem = CachedItem | { readonly name: string }
+
 /** Finds the only copies: items that cannot be fetched again, and are therefore never evicted. */
-export interface OnlyCopyLookup {
+export interface OnlyCopyLookup<T = CachedItem> {
   /** False if the item can be fetched again, as far as the mirror has noticed. Reads records. */
-  check(item: CachedItem): Promise<boolean>
+  check(item: T): Promise<boolean>
   /** What `check` has last found. Undefined if the item was not checked, or if the result may have changed. */
-  peek(item: CachedItem): boolean | undefined
+  peek(item: T): boolean | undefined
 }
 
 /** A blob that may be evicted. */

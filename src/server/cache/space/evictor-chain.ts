@@ -38,6 +38,8 @@ export interface NonArchiveEvictors {
   readonly last: () => Promise<number>
   /** True if `last` may find more once it is no longer in use. */
   readonly isBusy?: () => boolean
+  /** As in `EvictionResult`. */
+  readonly kept?: () => number
 }
 
 /** Blobs that only use space that nothing else needs. */
@@ -94,7 +96,9 @@ export class EvictorChain {
     if (first > 0) return { freed: first, mayFreeMore: true, kept: 0 }
     const eviction = await this.archives(request)
     const mayHaveArchives = eviction.freed > 0 || eviction.isLoading || eviction.isOutdated
-    return mayHaveArchives ? eviction : { ...eviction, freed: await others.last() }
+    if (mayHaveArchives) return eviction
+    const lastFreed = await others.last()
+    return { ...eviction, freed: lastFreed, kept: eviction.kept + (others.kept?.() ?? 0) }
   }
 
   /** See `PinnedCopyEvictor.evict`. */

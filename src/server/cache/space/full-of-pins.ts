@@ -1,9 +1,8 @@
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
-import type { CachedItem } from '../inventory/cached-item.ts'
 import type { CacheInventory } from '../inventory/inventory.ts'
 import type { PinSetStore } from '../pins/pin-set-store.ts'
 import type { DerivedBlobCache } from './derived-blob-cache.ts'
-import type { OnlyCopyLookup } from './eviction-order.ts'
+import type { EvictableItem, OnlyCopyLookup } from './eviction-order.ts'
 import type { DiskSpaceLedger } from './space-ledger.ts'
 import { roundUpToDiskBlocks } from './space-reservation.ts'
 
@@ -11,7 +10,7 @@ export interface FullOfPinsParts {
   readonly ledger: Pick<DiskSpaceLedger, 'used' | 'storedBytesToTrim'>
   readonly inventory: Pick<CacheInventory, 'all' | 'ownersOf' | 'isComplete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
-  readonly onlyCopies: OnlyCopyLookup
+  readonly onlyCopies: OnlyCopyLookup<EvictableItem>
   readonly derived: Pick<DerivedBlobCache, 'bytes'>
   readonly listRepositories: () => Promise<readonly { readonly name: string; readonly bytes: number }[]>
 }
@@ -22,7 +21,7 @@ export interface FullOfPinsParts {
  * not help, as on a disk that other programs have filled.
  */
 export async function isCacheFullOfPins(parts: FullOfPinsParts): Promise<boolean> {
-  const { ledger, inventory, pins, derived, listRepositories } = parts
+  const { ledger, inventory, derived, listRepositories } = parts
   let excess = ledger.storedBytesToTrim - derived.bytes
   if (!inventory.isComplete || ledger.used === undefined || excess <= 0) return false
   if (ledger.used < ledger.storedBytesToTrim) return false
@@ -31,18 +30,21 @@ export async function isCacheFullOfPins(parts: FullOfPinsParts): Promise<boolean
     if (isKept) hasKept = true
     else excess -= bytes
   }
-  for (const { name, bytes } of await listRepositories()) count(pins.isPinned(name), bytes)
+  for (const copy of await listRepositories()) count(await isAnyItemKept([copy], parts), copy.bytes)
   for await (const item of withEventLoopYields(inventory.all())) {
     if (excess <= 0) break
     const owners = inventory.ownersOf(item.digest)
     const isShared = owners.length > 0 && owners[0]?.name !== item.name
-    if (!isShared) count(await isAnyKept(owners, parts), roundUpToDiskBlocks(item.size))
+    if (!isShared) count(await isAnyItemKept(owners, parts), roundUpToDiskBlocks(item.size))
   }
   return hasKept && excess > 0
 }
 
 /** Every scrape calls this, so it reads an item's records only once. Eviction logs unreadable records. */
-async function isAnyKept(owners: readonly CachedItem[], { pins, onlyCopies }: FullOfPinsParts): Promise<boolean> {
+export async function isAnyItemKept(
+  owners: readonly EvictableItem[],
+  { pins, onlyCopies }: FullOfPinsParts,
+): Promise<boolean> {
   if (owners.some(({ name }) => pins.isPinned(name))) return true
   for (const item of owners) {
     const isOnlyCopy = onlyCopies.peek(item) ?? (await onlyCopies.check(item).catch(() => false))

@@ -93,9 +93,13 @@ export class LastUpdateTracker {
   }
 
   async #clearAbsence(repository: string): Promise<void> {
-    const key = toAbsenceKey(repository)
-    if ((await this.#cache.get(key)) !== undefined) await this.#cache.delete(key)
+    if (await hasStoredAbsence(this.#cache, repository)) await this.#cache.delete(toAbsenceKey(repository))
   }
+}
+
+/** True from a host's 404 for a cached repository until an update succeeds. */
+export async function hasStoredAbsence(cache: MetadataCache, repository: string): Promise<boolean> {
+  return (await cache.get(toAbsenceKey(repository))) !== undefined
 }
 
 function toMovedKey(repository: string): string {

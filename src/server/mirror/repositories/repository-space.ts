@@ -3,6 +3,7 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type { ItemUsageTracker } from '../../cache/inventory/item-usage-tracker.ts'
 import type { CacheEvictionObserver } from '../../cache/observer.ts'
 import type { PinSetStore } from '../../cache/pins/pin-set-store.ts'
+import type { OnlyCopyLookup } from '../../cache/space/eviction-order.ts'
 import type { PinnedCopySource } from '../../cache/space/pinned-copy-evictor.ts'
 import type {
   GitRepositoryStore,
@@ -13,6 +14,7 @@ import type {
 export interface RepositoryDiskSpaceTrackerParts {
   readonly gitStore: Pick<GitRepositoryStore, 'list' | 'touch' | 'delete'>
   readonly pins: Pick<PinSetStore, 'isPinned'>
+  readonly onlyCopies: OnlyCopyLookup<NamedRepositoryCopy>
   readonly usage: Pick<ItemUsageTracker, 'of' | 'forget'>
   readonly health: Pick<RepositoryHealthRecorder, 'repositoryRemoved'>
   readonly observer: Pick<CacheEvictionObserver, 'evicted'>
@@ -42,6 +44,13 @@ export class RepositoryDiskSpaceTracker {
 
   get isBusy(): boolean {
     return this.#uses.size > 0
+  }
+
+  /** The bytes of pinned repositories and of known only copies. */
+  get keptBytes(): number {
+    const { pins, onlyCopies } = this.#parts
+    const kept = [...this.#known.values()].filter((copy) => pins.isPinned(copy.name) || onlyCopies.peek(copy))
+    return kept.reduce((sum, { bytes }) => sum + bytes, 0)
   }
 
   /** Adds up the copies of earlier processes, once. Never rejects. */
@@ -101,14 +110,11 @@ export class RepositoryDiskSpaceTracker {
   }
 
   /**
-   * Deletes the least recently used unpinned copy, unless it was used since `usedBefore`. Returns the freed bytes.
-   * Concurrent calls share one eviction, because they are caused by the same shortage.
+   * Deletes the least recently used copy that is neither pinned nor an only copy, unless it was used since
+   * `usedBefore`. Returns the freed bytes. Concurrent calls share one eviction, because they have the same cause.
    */
   async evict({ usedBefore = Number.POSITIVE_INFINITY } = {}): Promise<number> {
-    if (this.#evicting !== undefined) return await this.#evicting
-    const oldest = this.#listUnused().find(({ name }) => !this.#parts.pins.isPinned(name))
-    if (oldest === undefined || oldest.usedAt >= usedBefore) return 0
-    this.#evicting = this.#evict(oldest).finally(() => {
+    this.#evicting ??= this.#evictOldest(usedBefore).finally(() => {
       this.#evicting = undefined
     })
     return await this.#evicting
@@ -117,30 +123,52 @@ export class RepositoryDiskSpaceTracker {
   /** The pinned copies, for a replica. `isInBucket` throws MirrorError `BUCKET_*`. */
   async listPinnedCopies(isInBucket: (address: RepositoryAddress) => Promise<boolean>): ReturnType<PinnedCopySource> {
     await this.load()
-    const pinned = this.#listUnused().filter(({ name }) => this.#parts.pins.isPinned(name))
-    const copies = pinned.map((copy) => {
-      const listed = this.#known.get(copy.name)
-      // After a fetch, the copy may have more than the bucket.
-      const isUntouched = () => !this.#uses.has(copy.name) && this.#known.get(copy.name) === listed
-      return {
-        size: copy.bytes,
-        usedAt: copy.usedAt,
-        isInBucket: () => isInBucket(copy.address),
-        evict: async () => (isUntouched() ? await this.#evict(copy) : 0),
-      }
-    })
+    const pinned = this.#listUnused().filter(({ copy }) => this.#parts.pins.isPinned(copy.name))
+    const copies = pinned.map(({ copy, usedAt }) => ({
+      size: copy.bytes,
+      usedAt,
+      isInBucket: () => isInBucket(copy.address),
+      evict: async () => (this.#isUntouched(copy) ? await this.#evict(copy, usedAt) : 0),
+    }))
     return { copies, isBusy: this.isBusy }
   }
 
+  async #evictOldest(usedBefore: number): Promise<number> {
+    const { pins, onlyCopies } = this.#parts
+    for (const { copy, usedAt } of this.#listUnused()) {
+      if (usedAt >= usedBefore) break
+      if (pins.isPinned(copy.name)) continue
+      if (onlyCopies.peek(copy) ?? (await this.#mayBeOnlyCopy(copy))) continue
+      // The check may have waited.
+      if (this.#isUntouched(copy) && !pins.isPinned(copy.name)) return await this.#evict(copy, usedAt)
+    }
+    return 0
+  }
+
+  async #mayBeOnlyCopy(copy: NamedRepositoryCopy): Promise<boolean> {
+    const { onlyCopies, log } = this.#parts
+    try {
+      return await onlyCopies.check(copy)
+    } catch (error) {
+      log.warn({ items: [copy.name], err: error }, 'could not evict')
+      return true
+    }
+  }
+
+  /** False after a fetch, which may have added what the bucket lacks, or found that the host denies the repository. */
+  #isUntouched(copy: NamedRepositoryCopy): boolean {
+    return !this.#uses.has(copy.name) && this.#known.get(copy.name) === copy
+  }
+
   /** Least recently used first. A copy's own time is that of its last fetch, and not every use causes one. */
-  #listUnused(): NamedRepositoryCopy[] {
+  #listUnused(): { readonly copy: NamedRepositoryCopy; readonly usedAt: number }[] {
     return [...this.#known.values()]
       .filter(({ name }) => !this.#uses.has(name))
-      .map((copy) => ({ ...copy, usedAt: Math.max(copy.usedAt, this.#parts.usage.of(copy.name).lastUsedAt ?? 0) }))
+      .map((copy) => ({ copy, usedAt: Math.max(copy.usedAt, this.#parts.usage.of(copy.name).lastUsedAt ?? 0) }))
       .sort((a, b) => a.usedAt - b.usedAt)
   }
 
-  async #evict({ address, name, usedAt }: NamedRepositoryCopy): Promise<number> {
+  async #evict({ address, name }: NamedRepositoryCopy, usedAt: number): Promise<number> {
     const { observer, log } = this.#parts
     const bytes = await this.delete(address)
     observer.evicted({ reason: 'unused', bytes })

@@ -8,11 +8,13 @@ import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
-import type {
-  IncomingGitBundle,
-  RepositoryHealthRecorder,
-  RepositoryUpdateResult,
+import {
+  type IncomingGitBundle,
+  isDeniedByGitHost,
+  type RepositoryHealthRecorder,
+  type RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
+import type { OnlyCopyTracker } from '../only-copies.ts'
 import { repositoryNotServedError } from '../view.ts'
 import { type LastRepositoryUpdate, LastUpdateTracker } from './last-update-tracker.ts'
 import type {
@@ -40,6 +42,7 @@ export interface RepositoryUpdaterParts extends RepositorySyncStrategyParts {
   /** Whether the configuration includes a repository. */
   readonly isAllowed: (address: RepositoryAddress) => boolean
   readonly health: RepositoryHealthRecorder
+  readonly onlyCopies: Pick<OnlyCopyTracker, 'observeRepository'>
   readonly observer: Pick<DownloadAndVerificationObserver, 'releaseChanged'>
   readonly shutdown: AbortSignal
   readonly now: () => number
@@ -95,7 +98,8 @@ export class RepositoryUpdater {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
    */
   async fetch(address: RepositoryAddress, request: RepositoryFetchRequest): Promise<RepositoryUpdateResult> {
-    const { gitStore, source, health } = this.#parts
+    const { gitStore, source, sources, health, onlyCopies } = this.#parts
+    const name = formatRepositoryAddress(address)
     return await this.#update(address, async () => {
       const update = (): Promise<RepositoryUpdateResult> => source.fetch(address, request, this.#createTimeoutSignal())
       try {
@@ -103,9 +107,14 @@ export class RepositoryUpdater {
         const limit = (await gitStore.has(address)) ? this.#updateLimit : this.#cloneLimit
         const updated = await limit.run(address.host, update, () => !this.#hasClient(address))
         health.repositoryFetched(address)
+        // A sealed replica is updated from the bucket, and another mirror's stale copy says nothing about the host.
+        const isConfirmed = !sources.isSealed(address.host) && !updated.isStale
+        if (isConfirmed) await onlyCopies.observeRepository(name, { isDenied: false })
         return updated
       } catch (error) {
-        health.repositoryFailed(address, error, await gitStore.has(address))
+        const isCached = await gitStore.has(address)
+        health.repositoryFailed(address, error, isCached)
+        if (isCached && isDeniedByGitHost(error)) await onlyCopies.observeRepository(name, { isDenied: true })
         throw error
       }
     })

@@ -5,9 +5,8 @@ import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
-import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { stripPlatformFromName } from '../../cache/inventory/import-times.ts'
-import type { CatalogEntry, CatalogItem } from '../../operations/catalog/catalog-entry.ts'
+import { type CatalogEntry, type CatalogItem, isCatalogItemCached } from '../../operations/catalog/catalog-entry.ts'
 import { describeCatalogUsageLag, renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import type { HtmlContent } from '../elements.ts'
 import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
@@ -76,7 +75,7 @@ async function describeConsequence(
   const check = hasOnlyCopy(context, subject, items)
   const isLost = await awaitUnlessAborted(check, AbortSignal.timeout(CHECK_MS)).catch(() => undefined)
   if (isLost === undefined) return 'It could not be checked whether the origin still has them.'
-  if (!isLost) return 'The next client waits until they are fetched again.'
+  if (!isLost) return 'They are fetched again for the next client, if the origin still has them.'
   return html`<strong>This deletes an only copy.</strong> Its origin has changed it, or cannot provide it again, so clients that need it will fail.`
 }
 
@@ -85,13 +84,10 @@ async function hasOnlyCopy(
   { kind, address }: ConsoleItem,
   items: readonly CatalogItem[],
 ): Promise<boolean> {
-  if (kind === 'repository') {
-    const { findings } = await operations.explain.explain(address, undefined)
-    return findings.some(({ verdict, code }) => verdict === 'changed' || code === 'MODULE_NOT_FOUND')
-  }
-  const archives = items.filter((item): item is CachedItem => 'digest' in item && 'cachedAt' in item)
-  for (const archive of archives) if (await operations.isOnlyCopy(archive)) return true
-  return false
+  for (const item of items.filter(isCatalogItemCached)) if (await operations.isOnlyCopy(item)) return true
+  if (kind !== 'repository') return false
+  const { findings } = await operations.explain.explain(address, undefined)
+  return findings.some(({ verdict }) => verdict === 'changed')
 }
 
 /** The history also has the callers that needed only metadata, and in a fleet it is more recent than the downloads. */

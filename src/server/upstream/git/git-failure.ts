@@ -3,6 +3,7 @@ import { getUrlHostAndPort } from '../../../base/net/host-port.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import { GIT_ERROR_PREFIX } from '../../../terraform/protocol/mirror-error.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
+import { isDeniedByGitHost } from '../git-repository-store.ts'
 import type { WithheldCredentials } from '../http/credentials.ts'
 import { redactErrorBody } from '../http/error-body.ts'
 import { toUpstreamErrorFields } from '../http/upstream-errors.ts'
@@ -22,9 +23,6 @@ const NO_LOGIN = /could not read (?:user|pass)/i
  * "not found" it would be cached, and fail an `init` right after the repository is created.
  */
 const NOT_FOUND = /not found|does not exist|does not appear to be a git/i
-
-/** What Gitea and GitLab say over ssh about a repository that is missing, or that the key may not read. */
-const HIDDEN_OVER_SSH = /cannot find repository|not authorized to read|could not be found or you don't have permission/i
 
 /** Gitea, Gerrit and Azure DevOps name a repository without quotes. */
 const UNQUOTED_NAMES =
@@ -180,9 +178,7 @@ export function translateGitError(
  */
 export function isRepositoryDenied(error: unknown): error is MirrorError {
   if (!isMirrorError(error)) return false
-  if (error.is('UPSTREAM_STATUS')) return [401, 404].includes(error.fields.upstreamStatus)
-  if (error.is('UPSTREAM_INVALID')) return HIDDEN_OVER_SSH.test(error.fields.reason)
-  return error.is('MODULE_SOURCE_REFUSED', 'UPSTREAM_REFUSED')
+  return isDeniedByGitHost(error) || error.is('MODULE_SOURCE_REFUSED', 'UPSTREAM_REFUSED')
 }
 
 /** Hosts hide a private repository behind a 401, a 404 or a sign-in page. Clients show only the start of a message. */

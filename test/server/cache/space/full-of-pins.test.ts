@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import type { OnlyCopyLookup } from '../../../../src/server/cache/space/eviction-order.ts'
+import type { EvictableItem, OnlyCopyLookup } from '../../../../src/server/cache/space/eviction-order.ts'
 import { isCacheFullOfPins } from '../../../../src/server/cache/space/full-of-pins.ts'
 import { getBytesOverLimit, getWaterMarkLimits } from '../../../../src/server/cache/space/space-limits.ts'
 import { createCachedItem } from '../inventory/inventory-fixture.ts'
@@ -20,7 +20,7 @@ interface Cache {
   readonly isComplete?: boolean
 }
 
-const ONLY_COPIES: OnlyCopyLookup = {
+const ONLY_COPIES: OnlyCopyLookup<EvictableItem> = {
   peek: () => undefined,
   check: async ({ name }) => (name === 'unreadable' ? Promise.reject(new Error(name)) : name.startsWith('only')),
 }
@@ -60,6 +60,7 @@ test.each<[string, Cache]>([
   ['an only copy shares the blob of another item', { archives: { other: 11 }, aliases: { only: 'other' } }],
   ['pinned archives and git repositories reach it together', { archives: { pinned: 5 }, repositories: { pinned: 5 } }],
   ['pinned git repositories alone reach it', { repositories: { pinned: 11 } }],
+  ['git repositories that are only copies reach it', { repositories: { only: 11 } }],
   ['evicting everything else would not be enough', { archives: { pinned: 11, other: 1 }, repositories: { other: 1 } }],
   ['a pinned item shares the blob of an unpinned one', { archives: { other: 11 }, aliases: { pinned: 'other' } }],
   ['two unpinned items share one small blob', { archives: { pinned: 11, other: 2 }, aliases: { copy: 'other' } }],

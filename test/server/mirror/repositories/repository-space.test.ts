@@ -1,5 +1,5 @@
 import { setImmediate } from 'node:timers/promises'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { RepositoryDiskSpaceTracker } from '../../../../src/server/mirror/repositories/repository-space.ts'
 import type { GitRepositoryStore, StoredGitRepository } from '../../../../src/server/upstream/git-repository-store.ts'
@@ -28,9 +28,13 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
   }
   const sums: number[] = []
   const uses = new Map<string, number>()
+  const check = vi.fn(async ({ name }: { name: string }) =>
+    name.endsWith('/unreadable') ? Promise.reject(new Error(name)) : name.endsWith('/only'),
+  )
   const space = new RepositoryDiskSpaceTracker({
     gitStore,
     pins: { isPinned: (name) => name.endsWith('/pinned') },
+    onlyCopies: { peek: ({ name }) => (/only|unreadable|slow/.test(name) ? undefined : false), check },
     usage: { of: (name) => ({ lastUsedAt: uses.get(name), hits: 0 }), forget: () => undefined },
     health: { repositoryRemoved: () => undefined },
     observer: { evicted: () => undefined },
@@ -38,7 +42,7 @@ function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
     onChange: (bytes) => sums.push(bytes),
     now: () => 10 * DAY,
   })
-  return { space, all, sums, uses, gitStore }
+  return { space, all, sums, uses, gitStore, check }
 }
 
 it('evicts the least recently used git repository first, and reports the remaining disk usage', async () => {
@@ -65,6 +69,19 @@ it('never evicts a pinned repository', async () => {
   const { space } = createSpace({ pinned: [5, 0], other: [7, DAY] })
   await space.load()
   expect([await space.evict(), await space.evict()]).toEqual([7, 0])
+})
+
+it.each(['only', 'unreadable'])('never evicts a repository that is or may be an only copy: %s', async (name) => {
+  const { space } = createSpace({ [name]: [5, 0], other: [7, DAY] })
+  await space.load()
+  expect([await space.evict(), await space.evict()]).toEqual([7, 0])
+})
+
+it('does not evict a repository that was fetched while its marks were read', async () => {
+  const { space, check } = createSpace({ slow: [5, 0] })
+  await space.load()
+  check.mockImplementationOnce(() => space.measure(address('slow')).then(() => false))
+  expect([await space.evict(), await space.evict()]).toEqual([0, 5])
 })
 
 it('two concurrent evictions delete only one git repository', async () => {

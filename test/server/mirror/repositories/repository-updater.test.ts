@@ -29,6 +29,8 @@ function createUpdater(
       space: { use: (_: unknown, work: () => unknown) => work(), measure() {} },
       source: { fetch: change, import: change, purge: change, restore: change, publish: change, sync: change },
       health: { repositoryFetched() {} },
+      sources: { isSealed: () => false },
+      onlyCopies: { observeRepository() {} },
       metadata: { get: async () => undefined, set: async () => undefined },
       isAllowed: () => true,
       shutdown: new AbortController().signal,
