@@ -1,6 +1,7 @@
 import type { MirrorStatistics } from '../../admin-api/inventory.ts'
 import { isCacheFullOfPins } from '../cache/space/full-of-pins.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
+import { getCacheContentParts } from './cache-contents.ts'
 
 /* Failures that can go unnoticed until the next outage. Alerts, the console and `doctor` get the same facts. */
 
@@ -32,8 +33,5 @@ export function registerLastingFailureMetrics(mirror: AssembledMirror): void {
 
 /** A replica can evict whatever the bucket has. */
 async function isFullOfPins(mirror: AssembledMirror): Promise<boolean> {
-  const { fleet, space, inventory, pins, onlyCopies, derived, git } = mirror
-  if (fleet !== undefined) return false
-  const listRepositories = async () => (await git?.operations.all()) ?? []
-  return await isCacheFullOfPins({ ledger: space.ledger, inventory, pins, onlyCopies, derived, listRepositories })
+  return mirror.fleet === undefined && (await isCacheFullOfPins(getCacheContentParts(mirror)))
 }

@@ -63,8 +63,8 @@ describe.runIf(hasPrograms('git', 'terraform', 'tofu'))('a strict warm hides not
       isPinned ? 'pinned' : 'unpinned',
     ])
     const expectedTraits = ['terraform', 'tofu', 'pinned', 'unpinned', ...(IS_LONG_RUN ? [...FORMS, ...EVENTS] : [])]
-    // A trim may also end before the job does, so only many rounds are sure to have its warning.
-    const phrases = Object.values(WARNINGS).filter((phrase) => IS_LONG_RUN || phrase !== WARNINGS.trim)
+    // A job waits for a trim, and warns only if the trim takes too long.
+    const phrases = [WARNINGS.changed, WARNINGS.stale]
 
     expect(compared.length).toBeGreaterThan(SEEDS.length / 4)
     expect(expectedTraits.filter((trait) => !traits.includes(trait))).toEqual([])

@@ -148,19 +148,22 @@ generate "backend" {
   }
 })
 
-test('warns that a due trim may evict the items of a job, unless they are pinned', async () => {
+test('a warm fails if the coming trim evicts its item, but not for a pinned item or an only copy', async () => {
   await using small = await testbed.start({ archives: { maxSize: '2MB', maxArchiveSize: '2MB' } })
-  const big = await publishProvider('big', { archiveBytes: 1_900_000 })
-  await requestAdmin(small, '/pins/big', { method: 'PUT', body: { items: [big] } })
-  // A trim spares an only copy, so the trim stays due without a race.
-  const address = await publishProvider('tiny')
-  expect(await warm({ providers: [address] }, small)).toEqual([])
+  const [replaced, big] = [await publishProvider('tiny'), await publishProvider('big', { archiveBytes: 1_700_000 })]
+  expect(await warm({ providers: [replaced] }, small)).toEqual([])
   await publishProvider('tiny')
-  await requestAdmin(small, '/refresh', { method: 'POST', body: { address, version: '1.0.0' } })
-  expect(await warm({ providers: [big] }, small)).toEqual([])
-  const eviction = expect.objectContaining(warning(`may evict 1 unpinned item of this job, such as ${address}`))
-  expect(await warm({ providers: [big, address] }, small)).toContainEqual(eviction)
-  expect(await warm({ providers: [big, address], pin: 'both' }, small)).not.toContainEqual(eviction)
+  await requestAdmin(small, '/refresh', { method: 'POST', body: { address: replaced, version: '1.0.0' } })
+  expect(await warm({ providers: [big], pin: 'big' }, small)).toEqual([])
+
+  const body = { providers: [await publishProvider('more', { archiveBytes: 220_000 })] }
+  const { json } = await requestAdmin(small, '/warm?wait=true', { method: 'POST', body })
+  expect(json).toMatchObject({ succeeded: false, items: [warning('evicted from the full cache')] })
+
+  // Now the trim stays due, because it can evict nothing.
+  await requestAdmin(small, '/pins/more', { method: 'PUT', body: { items: body.providers } })
+  expect(await warm(body, small)).toEqual([])
+  expect(await warm({ providers: [big, replaced] }, small)).not.toContainEqual(warning('evict'))
 })
 
 describe.runIf(findGitHttpBackend())('with git', () => {

@@ -204,6 +204,12 @@ describe('an import into a cache with a limit', () => {
     expect(stdout + stderr).toMatch(message)
   })
 
+  test('fails if only its last item starts a trim, which must wait until the items are closed', async () => {
+    await using mirror = await airGap.testbed.start({ archives: { maxSize: '10.2MB' } })
+    const { status, json } = await postImport(mirror, await airGap.export(address('big-')))
+    expect([status, json.error]).toEqual([422, expect.stringContaining('evicted 1 imported item')])
+  })
+
   test('fails if a later file evicts the items of an earlier one', async () => {
     await using mirror = await startSmall()
     expect(await runAdminCommand(mirror, 'import', ...(await exportEach(...TYPES)))).toMatchObject({ code: 1, stderr })
