@@ -34,6 +34,6 @@ test('the pages of a sealed mirror show its in-house items, and do not ask to im
 
   const operator = await signInToConsole(mirror, await readAdminToken(mirror))
   expect((await operator.open(`item?q=${IN_HOUSE_PROVIDER}`)).text).toContain('a purge or an eviction resets them')
-  expect((await operator.open(`purge?q=${IN_HOUSE_PROVIDER}`)).text).toContain('until they are fetched again')
+  expect((await operator.open(`purge?q=${IN_HOUSE_PROVIDER}`)).text).toContain('if the origin still has them')
   expect((await operator.open('purge?q=hashicorp/aws')).text).toContain('until you import them again')
 }, 60_000)
