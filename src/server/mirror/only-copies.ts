@@ -93,13 +93,13 @@ export class OnlyCopyTracker implements OnlyCopyLookup<EvictableItem> {
     })
   }
 
-  /** Records whether a git host has denied a cached repository, or has served it. */
-  async observeRepository(name: string, { isDenied }: { isDenied: boolean }): Promise<void> {
+  /** Records how a git host has a cached repository. `changed`: it has moved or deleted a cached release tag. */
+  async observeRepository(name: string, atHost: 'complete' | 'changed' | 'denied'): Promise<void> {
     if (this.#isSidecar) return
-    await this.#parts.local?.observeRepository(name, { isDenied })
+    await this.#parts.local?.observeRepository(name, atHost)
     await this.#change(name, async (marks) => {
-      if (isDenied) marks.repository = 'denied'
-      else delete marks.repository
+      if (atHost === 'complete') delete marks.repository
+      else marks.repository = atHost
     })
   }
 

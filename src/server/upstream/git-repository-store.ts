@@ -50,6 +50,8 @@ export interface RepositoryUpdateResult {
   readonly isChanged: boolean
   readonly releases: ReleaseTagCommits
   readonly moved: readonly MovedTag[]
+  /** True if the copy has a release tag that the remote has moved or deleted. */
+  readonly hasChangedRelease?: boolean
   /** The full names of refs that do not follow the origin, because their names conflict with release tags. */
   readonly overruled: readonly string[]
   /** Tags that followed a move at the origin, such as `v1` and `latest`. */

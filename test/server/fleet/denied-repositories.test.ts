@@ -44,6 +44,23 @@ describe.skipIf(findGitHttpBackend() === undefined)('a repository that its host 
     await expect.poll(async () => (await requestAdmin(tiny, '/stats')).json.isFullOfPins).toBe(true)
   })
 
+  test('is kept too if the host denies only a release tag, by moving or deleting it', async () => {
+    await using mirror = await startMirror(testbed.options())
+    const refresh = (name: string, body = {}) =>
+      requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: getGitItemName(name), ...body } })
+    for (const [name, option] of Object.entries({ deleted: '--delete', moved: '--force', accepted: '--force' })) {
+      const repository = await testbed.publish(name)
+      await update(mirror, name)
+      await repository.commit({ 'main.tf': '# again' })
+      repository.git('tag', option, 'v1.0.0')
+      await refresh(name)
+    }
+    await refresh('accepted', { version: 'v1.0.0', accept: true })
+    await mirror.stop()
+    await using tiny = await startMirror({ ...testbed.options(TINY), directory: mirror.directory })
+    await expect.poll(() => listRepositories(tiny)).toEqual(['deleted', 'moved'])
+  })
+
   test('is kept after a 404 that 2.0 has noticed', async () => {
     await using mirror = await startMirror(testbed.options())
     for (const name of ['gone', 'other']) await testbed.publish(name)

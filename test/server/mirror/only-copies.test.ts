@@ -55,7 +55,7 @@ test.each([
   [
     'a denied repository',
     REPOSITORY,
-    (at: OnlyCopyTracker) => at.observeRepository(REPOSITORY.name, { isDenied: true }),
+    (at: OnlyCopyTracker) => at.observeRepository(REPOSITORY.name, 'denied'),
   ],
 ])(
   '%s that was noticed on a full disk is an only copy, and is recorded once there is room',
@@ -82,8 +82,8 @@ test('a version that the last list lacks is an only copy, even if only another v
 test('a sidecar has no repository as an only copy, even in the data directory of a former mirror', async () => {
   const disk = createDisk()
   const sidecar = disk.start({ sources: { ...STUB_SOURCES, parentOf: () => ({}) } })
-  await sidecar.observeRepository(REPOSITORY.name, { isDenied: true })
+  await sidecar.observeRepository(REPOSITORY.name, 'denied')
   expect(await disk.start().check(REPOSITORY)).toBe(false)
-  await disk.start().observeRepository(REPOSITORY.name, { isDenied: true })
+  await disk.start().observeRepository(REPOSITORY.name, 'denied')
   expect(await sidecar.check(REPOSITORY)).toBe(false)
 })

@@ -109,12 +109,12 @@ export class RepositoryUpdater {
         health.repositoryFetched(address)
         // A sealed replica is updated from the bucket, and another mirror's stale copy says nothing about the host.
         const isConfirmed = !sources.isSealed(address.host) && !updated.isStale
-        if (isConfirmed) await onlyCopies.observeRepository(name, { isDenied: false })
+        if (isConfirmed) await onlyCopies.observeRepository(name, updated.hasChangedRelease ? 'changed' : 'complete')
         return updated
       } catch (error) {
         const isCached = await gitStore.has(address)
         health.repositoryFailed(address, error, isCached)
-        if (isCached && isDeniedByGitHost(error)) await onlyCopies.observeRepository(name, { isDenied: true })
+        if (isCached && isDeniedByGitHost(error)) await onlyCopies.observeRepository(name, 'denied')
         throw error
       }
     })

@@ -107,7 +107,10 @@ async function updateFrom(
   const moved = [...findMovedTags(after, offered), ...leftOut]
   const overruled = findRefsBlockedByReleaseTags(after, offered, releases)
   const followed = findMovedTags(before, after)
-  return { isChanged, releases: getReleaseTags(after), moved, overruled, followed, lacksPinned: changes.lacksPinned }
+  const cachedReleases = getReleaseTags(after)
+  const hasChangedRelease = [...cachedReleases].some(([tag, commit]) => offered.tags.get(tag)?.commit !== commit)
+  const { lacksPinned } = changes
+  return { isChanged, releases: cachedReleases, moved, hasChangedRelease, overruled, followed, lacksPinned }
 }
 
 /** Tags each pinned commit that the changes would make unreachable. Fetches pinned commits that the copy lacks. */
