@@ -111,11 +111,12 @@ export function createPurgeAndRefreshRoutes({ purge, refresh: refresher }: Parts
   routes.openapi(refresh, async (context) => {
     const { accept, offer, ...rest } = splitVersionFromAddress(context.req.valid('json'))
     const audit = context.var.change
+    const canAccept = accept && rest.version !== undefined
     await audit.begin(redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH), {
-      // Without a version, nothing can be accepted.
-      accept: accept && rest.version !== undefined,
+      accept: canAccept,
     })
-    if (offer !== undefined && !accept) throw invalidRequestError('offer accepts nothing by itself; set accept too')
+    if (offer !== undefined && !canAccept)
+      throw invalidRequestError('offer accepts nothing by itself; send accept and version too')
     try {
       return context.json(asMutable<RefreshResult>(await refresher.refresh(rest, { accept, offer, audit })), 200)
     } catch (error) {

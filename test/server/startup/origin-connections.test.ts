@@ -79,6 +79,11 @@ describe('the credentials in hosts, over HTTP', () => {
     expect(await requestModule(registry, ARCHIVE)).toContain(`origins.${registry}.useHostCredentials is false`)
   })
 
+  test("lead to the advice to use the origin's token, but only for the registry's own host", async () => {
+    expect(await requestModule(FORGE, ARCHIVE)).toContain("move that to the origin's token")
+    expect(await requestModule(PUBLIC, ARCHIVE)).not.toContain("the origin's token")
+  })
+
   test("give a public registry's provider no private archive, even if it is cached for another origin", async () => {
     expect(await requestProvider(COMPANY)).toBe('served')
     expect(await requestProvider(PUBLIC)).toContain('useHostCredentials is false')

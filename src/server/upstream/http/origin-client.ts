@@ -233,10 +233,15 @@ function createRules(options: OriginClientOptions): OriginRequestRules {
   }
 }
 
-/** At the origin's own host, its token takes precedence over `hosts`, so no login is missing there. */
+/** At the origin's own host, its token takes precedence over `hosts`, and is the safer way to log in. */
 function findWithheldOverHttp({ withheld, hostname, token }: OriginClientOptions): WithheldCredentials | undefined {
-  if (withheld === undefined || token === undefined) return withheld
+  const own = parseHostPort(hostname)
+  if (!withheld?.hosts.has(own)) return withheld
+  if (token === undefined) {
+    const advice = `; if hosts has the registry's own token for ${hostname}, move that to the origin's token instead`
+    return withheld.hosts.get(own)?.token === undefined ? withheld : { ...withheld, note: withheld.note + advice }
+  }
   const hosts = new Map(withheld.hosts)
-  hosts.delete(parseHostPort(hostname))
+  hosts.delete(own)
   return { ...withheld, hosts }
 }

@@ -107,13 +107,15 @@ describe.skipIf(findGitHttpBackend() === undefined)('refresh --accept --offer', 
     expect(await refresh(...args)).toMatchObject({ code: 0, output: expect.stringContaining('replaced') })
   })
 
-  test('an offer is rejected without accept, and so is an empty one, as from an unset variable', async () => {
+  test('an offer is rejected without accept or a version, and so is an empty one, as from an unset variable', async () => {
     const { item } = await cacheAndChange('module', 'unset')
     const [address, version] = item
     const { options } = await refresh(...item)
     expect(await refresh(...item, ...options.slice(1))).toMatchObject({ code: 2 })
-    const body = { address, version, offer: options[2] }
-    expect(await requestAdmin(mirror, '/refresh', { method: 'POST', body })).toMatchObject({ status: 400 })
+    for (const rest of [{ version }, { accept: true }]) {
+      const body = { address, offer: options[2], ...rest }
+      expect(await requestAdmin(mirror, '/refresh', { method: 'POST', body })).toMatchObject({ status: 400 })
+    }
     expect((await refresh(...item, '--accept', '--offer=')).code).not.toBe(0)
     expect(await refresh(...item)).toMatchObject({ code: 1, options })
   })
