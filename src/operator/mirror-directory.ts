@@ -18,7 +18,7 @@ import {
 
 /** The deepest package is an unpacked one: `HOST/NAMESPACE/TYPE/VERSION/OS_ARCH`. */
 const MAX_DEPTH = 5
-const NOT_A_DIRECTORY = ['ENOENT', 'ENOTDIR', 'ELOOP']
+const NOT_A_DIRECTORY = ['ENOENT', 'ENOTDIR', 'ELOOP', 'ENAMETOOLONG']
 const LOCK_FILE = '.terraform.lock.hcl'
 /** Exists while an export writes to the directory. Clients ignore files at the top level. */
 const UNFINISHED_FILE = '.terramirror-unfinished'

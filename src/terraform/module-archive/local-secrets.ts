@@ -2,7 +2,8 @@
 const SECRET = new RegExp(
   [
     /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.npmrc|\.git-credentials|gha-creds-[^/]*\.json)$/,
-    /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log|tfplan(?:\.json)?|[^/]*\.tfplan)$/,
+    /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log)$/,
+    /(?:^|\/)(?:tfplan(?:\.(?:json|out|binary))?|plan\.out|[^/]*\.tfplan)$/,
     /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*(?<!\.tf|\.tofu)$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
     /^(?:[^/]*\.tfvars|override\.(?:tf|tofu))(?:\.json)?$/,
   ]

@@ -15,8 +15,8 @@ import {
 } from './in-house-fixture.ts'
 
 const ORDINARY = { 'main.tf': '# net', 'examples/basic/terraform.tfvars': '', 'tests/a.tfvars': '', '.env.example': '' }
-const LOCAL = { '.env': 'TOKEN=made-up', 'terraform.tfvars': '', tfplan: '' }
-const LOCAL_NAMES = '.env, terraform.tfvars, tfplan'
+const LOCAL = { '.env': 'TOKEN=made-up', 'terraform.tfvars': '', tfplan: '', 'tfplan.binary': '' }
+const LOCAL_NAMES = '.env, terraform.tfvars, tfplan, tfplan.binary'
 
 function post(mirror: TestMirror, files: FileContentsByPath, query: string, headers: Record<string, string> = {}) {
   const request = { method: 'POST', body: buildExecutableZip(files), headers }

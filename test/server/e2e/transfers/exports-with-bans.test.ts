@@ -82,8 +82,9 @@ describe('an export to a static directory', () => {
     ['an unpacked package', { [`${GONE}/1.1.0/linux_amd64/terraform-provider-gone`]: '' }],
     ['an entry of index.json', { [`${GONE}/index.json`]: '{"versions":{"1.1.0":{}}}' }],
   ])('fails and changes nothing if it has %s of a banned version that is not cached', async (_, files) => {
-    // More versions than one request can name.
-    const allowed = Array.from({ length: 30 }, (_, patch) => [zipOf(`1.0.${patch}`), ''])
+    // More text than one URL can have.
+    const type = 'allowed'.repeat(8)
+    const allowed = Array.from({ length: 30 }, (_, patch) => [`${ACME}/${type}/1.0.${patch}/linux_amd64/file`, ''])
     const directory = await airGap.write({ ...files, ...Object.fromEntries(allowed) })
     const before = await readdir(directory, { recursive: true })
     await ban('gone')
@@ -91,6 +92,11 @@ describe('an export to a static directory', () => {
     expect(await exportInto(directory)).toMatchObject({ code: 1, stderr })
     expect(await exportInto(directory, '--no-strict')).toMatchObject({ code: 1, stderr })
     expect(await readdir(directory, { recursive: true })).toEqual(before)
+  })
+
+  test('says so if the path is a file', async () => {
+    const file = `${await airGap.write({ 'mirror.tar': '' })}/mirror.tar`
+    expect(await exportInto(file)).toMatchObject({ code: 2, stderr: expect.stringContaining(`${file} is a file`) })
   })
 
   test('looks for banned versions behind a link', async () => {
