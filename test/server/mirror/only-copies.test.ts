@@ -52,11 +52,7 @@ const EMPTY_LIST = { list: { versions: [], problems: [] } }
 test.each([
   ['a withdrawn version', ARCHIVE, (at: OnlyCopyTracker) => at.observeList(ADDRESS, EMPTY_LIST)],
   ['a replaced archive', ARCHIVE, (at: OnlyCopyTracker) => at.observeFiles(ARCHIVE.name, [ARCHIVE], 'replaced')],
-  [
-    'a denied repository',
-    REPOSITORY,
-    (at: OnlyCopyTracker) => at.observeRepository(REPOSITORY.name, 'denied'),
-  ],
+  ['a denied repository', REPOSITORY, (at: OnlyCopyTracker) => at.observeRepository(REPOSITORY.name, 'denied')],
 ])(
   '%s that was noticed on a full disk is an only copy, and is recorded once there is room',
   async (_, item, notice) => {

@@ -55,7 +55,7 @@ describe.runIf(hasPrograms('git'))('refreshing a repository', () => {
     expect(await send('refresh', { q: `${q} v1.0.0` })).toMatch(move)
     expect((await readAudit())[0]).toMatchObject({ result: 'refused', code: 'ACCEPT_REQUIRED' })
     const { json } = await requestAdmin(mirror, '/refresh', { method: 'POST', body: { address: q, version: 'v1.0.0' } })
-    expect(json.frozenTags).toEqual([{ ref: 'v1.0.0', from: first, to: second }])
+    expect(json.frozenTags).toEqual([{ ref: 'v1.0.0', from: first, to: second, offer: expect.any(String) }])
 
     expect(await send('refresh', { q: `${q} v1.0.0`, accept: 'on' })).toContain(`Clients now get commit ${second}`)
     const options = { accepted: [`v1.0.0 from ${first} to ${second}`] }
