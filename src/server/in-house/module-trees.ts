@@ -9,7 +9,7 @@ import {
   resolveModuleTreeLinks,
 } from '../../terraform/module-archive/tree-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
-import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
+import { findModuleWrapperDirectory, isStateFile, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
 import type { ModuleFileTree, ModuleFileTreeEntry, ModuleSizeLimits } from '../upstream/module-upstream.ts'
 import type { TempWorkspaceFactory } from '../upstream/workspace.ts'
@@ -23,6 +23,8 @@ export interface InHouseModuleUnpackingParts {
 export interface CleanedInHouseModuleTree extends ModuleFileTree {
   /** Sentences that say how it differs from its source. */
   readonly changes: readonly string[]
+  /** The paths in `files` that were links to a state file, and so have its content. */
+  readonly linksToState: ReadonlySet<string>
 }
 
 /** The files and links below a directory. `content` is an absolute path. */
@@ -123,6 +125,7 @@ async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<Cleaned
     ...(working.size === 0 ? [] : [`State and working files were left out: ${[...working].slice(0, 20).join(', ')}.`]),
     ...(top === '' ? [] : [`The top directory ${top} was removed from all paths. To keep it, add a file beside it.`]),
   ]
+  const states = new Set([...tree.files].flatMap(([path, file]) => (isStateFile(posix.basename(path)) ? file : [])))
   const hash = createHash('sha256')
   for (const [path, file] of files)
     hash.update(`${await computeStreamSha256(file.read())} ${file.executable} ${path}\0`)
@@ -131,6 +134,7 @@ async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<Cleaned
     files: new Map(files),
     notes: tree.notes,
     changes,
+    linksToState: new Set(files.flatMap(([path, file]) => (states.has(file) ? path : []))),
     [Symbol.asyncDispose]: () => tree[Symbol.asyncDispose](),
   }
 }

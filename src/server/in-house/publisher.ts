@@ -25,7 +25,12 @@ import { findReleasePlatformProblems } from '../../terraform/protocol/release-pl
 import { compareVersionPrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleFileTree } from '../upstream/module-upstream.ts'
 import { InHouseDirectory } from './in-house-directory.ts'
-import { type InHouseModuleUnpackingParts, openInHouseModuleArchive, UPLOAD_CUT_OFF } from './module-trees.ts'
+import {
+  type CleanedInHouseModuleTree,
+  type InHouseModuleUnpackingParts,
+  openInHouseModuleArchive,
+  UPLOAD_CUT_OFF,
+} from './module-trees.ts'
 import { parseChecksumsForVersion, readInHouseProviderReleases } from './provider-files.ts'
 import {
   findBrokenModuleSymlinks,
@@ -185,8 +190,8 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
 }
 
 /** Leaving the files out instead could break a module that reads one, and a version can never be completed. */
-function describeLocalSecrets({ files }: ModuleFileTree): string[] {
-  const paths = [...files.keys()].filter(mayHoldSecrets)
+function describeLocalSecrets({ files, linksToState }: CleanedInHouseModuleTree): string[] {
+  const paths = [...files.keys()].filter((path) => mayHoldSecrets(path) || linksToState.has(path))
   if (paths.length === 0) return []
   const names = listFirst(paths, MAX_NAMED)
   return [`These files may hold secrets or local settings, so they should be left out of the upload: ${names}.`]

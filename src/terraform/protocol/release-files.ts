@@ -45,9 +45,12 @@ export function listFilesInChecksums(sums: string): string[] {
 
 /** True for a file or directory that tools leave in a module. These are never served: state contains secrets. */
 export function isStateOrToolFile(name: string): boolean {
-  // Configuration and templates may be named after state, such as `main.tfstate.tf`.
-  const isState = /\.tfstate(?:\.|$)/.test(name) && !/\.(?:(?:tf|tofu)(?:\.json)?|tftpl|tpl)$/.test(name)
-  return isState || /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*)$/.test(name)
+  return isStateFile(name) || /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*)$/.test(name)
+}
+
+/** False for configuration and templates that are named after state, such as `main.tfstate.tf`. */
+export function isStateFile(name: string): boolean {
+  return /\.tfstate(?:\.|$)/.test(name) && !/\.(?:(?:tf|tofu)(?:\.json)?|tftpl|tpl)$/.test(name)
 }
 
 /**

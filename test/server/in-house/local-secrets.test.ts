@@ -1,3 +1,6 @@
+import { execFileSync } from 'node:child_process'
+import { link, symlink } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { requestAdmin } from '../../fixtures/admin-client.ts'
 import { runDoctorCheck } from '../../fixtures/mirror-doctor.ts'
@@ -40,6 +43,21 @@ test('the API rejects local settings unless forced, but not the variable files o
 
   expect((await post(mirror, ORDINARY, 'version=1.0.0')).json).toMatchObject({ outcome: 'published', warnings: [] })
   expect((await post(mirror, files, 'version=1.1.0&force=true')).json).toMatchObject({ warnings: [named] })
+})
+
+test.each([
+  ['symbolic', (directory: string) => symlink('terraform.tfstate', join(directory, 'z'))],
+  ['hard', (directory: string) => link(join(directory, 'terraform.tfstate'), join(directory, 'z'))],
+])('the API rejects a %s link to the state, which would be published as a copy', async (_, createLink) => {
+  await using mirror = await startInHouseMirror(await tempDirectoryWithFiles())
+  const source = await tempDirectoryWithFiles({ 'main.tf': '# net', 'terraform.tfstate': '{}', 'same.json': '{}' })
+  await createLink(source)
+  const body = execFileSync('tar', ['-cf', '-', '-C', source, '.'])
+  const response = await requestAdmin(mirror, `/publish?address=${IN_HOUSE_MODULE}&version=1.0.0`, {
+    method: 'POST',
+    body,
+  })
+  expect(response).toMatchObject({ status: 400, json: { error: expect.stringContaining('upload: z.') } })
 })
 
 test('the command publishes a local setting that is included by name, without --force', async () => {

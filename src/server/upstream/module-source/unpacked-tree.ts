@@ -2,6 +2,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { MirrorError } from '../../../base/errors.ts'
+import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type {
   ModuleCommitOrDigest,
   ModuleFileTree,
@@ -61,8 +62,13 @@ export async function unpackModuleTree(
       }),
     )
     const files = new Map<string, ModuleFileTreeEntry>()
-    for (const [name, { size, executable, content }] of layout.files)
-      files.set(name, { size, executable, read: () => spool.read(content.offset, size) })
+    // A link has the same entry as its target, which is how publishing recognizes a link to the state.
+    const entriesByFile = new Map<object, ModuleFileTreeEntry>()
+    for (const [name, file] of layout.files) {
+      const { size, executable, content } = file
+      const createEntry = () => ({ size, executable, read: () => spool.read(content.offset, size) })
+      files.set(name, getOrCompute(entriesByFile, file, createEntry))
+    }
     // False if a name was normalized, left out, repeated or out of order.
     const hasSamePaths = isDeepStrictEqual(
       [...files.keys()],
