@@ -66,7 +66,11 @@ export async function unpackModuleTree(
     const entriesByFile = new Map<object, ModuleFileTreeEntry>()
     for (const [name, file] of layout.files) {
       const { size, executable, content } = file
-      const createEntry = () => ({ size, executable, read: () => spool.read(content.offset, size) })
+      const createEntry = (): ModuleFileTreeEntry => ({
+        size,
+        executable,
+        read: () => spool.read(content.offset, size),
+      })
       files.set(name, getOrCompute(entriesByFile, file, createEntry))
     }
     // False if a name was normalized, left out, repeated or out of order.
