@@ -191,7 +191,7 @@ describe.runIf(hasPrograms('git'))('a registry module that follows a branch, in 
     await run(parent, 'refresh', address, VERSION, '--accept')
     expect(await install(sidecar, module)).toBe(text)
     const explain = async () => (await runAdminCommand(sidecar, 'explain', address, VERSION, '--json')).stdout
-    await expect.poll(explain).toContain('"changed"')
+    await expect.poll(explain).toContain('The parent now has other files')
     expect((await requestModuleDownload(sidecar, module, VERSION)).headers['terramirror-cache']).toBe('stale')
     expect(await install(sidecar, module)).toBe(text)
   })
