@@ -3,13 +3,13 @@ import { readFile } from 'node:fs/promises'
 import { join, relative, resolve, sep } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { scanWithinBudget } from '../../terraform/hcl/budgeted-scan.ts'
-import { scanRootModule } from '../../terraform/hcl/module-requirements.ts'
 import {
   createRequirementScan,
   type FileAndLine,
   type InitRequirements,
   type RemoteModuleCall,
 } from '../../terraform/hcl/requirement-scan.ts'
+import { scanRootModule } from '../../terraform/hcl/root-module.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseFullItemAddress } from '../../terraform/protocol/item-address.ts'

@@ -4,6 +4,7 @@ import type { ComputedProvider, ModuleConfiguration } from './configuration.ts'
 import { createConstScope, HclInvalidReferenceError } from './const-scope.ts'
 import { evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
 import { isTofuFile } from './file-names.ts'
+import type { HclExpression } from './hcl-body.ts'
 import { getImpliedProviderSource, isBuiltinProvider, parseProviderSource } from './provider-source.ts'
 import {
   addProviderToScan,
@@ -53,13 +54,13 @@ function evaluateArguments(
     if (item === undefined) continue
     const what = `the ${argument} of the provider ${name}`
     const at = { ...location, line: item.line }
-    const result = tryEvaluateHcl(() => asHclString(evaluateExpression(item.value, scope)).trim())
+    const result = tryEvaluateHcl(() => evaluateArgument(argument, item.value, scope))
     if (result instanceof HclInvalidReferenceError) {
       const reason = `Unsuitable value: ${what} must be a constant string: ${result.message}`
       return void problems.push({ ...at, kind: 'invalid', reason })
     }
     if (result instanceof HclNotConstantError) unknown.push(createUnevaluableHclProblem(what, at, result))
-    else values[argument] = result
+    else if (result !== undefined) values[argument] = result
   }
   const needsTerraform = !isTofuFile(file)
   if (needsTerraform) clients.add('terraform')
@@ -69,6 +70,16 @@ function evaluateArguments(
   }
   problems.push(...unknown)
   return unknown.length === 0 ? values : undefined
+}
+
+/** A null version allows every version, but a null source is an error. */
+function evaluateArgument(
+  argument: keyof EvaluatedArguments,
+  expression: HclExpression,
+  scope: HclEvaluationScope,
+): string | undefined {
+  const value = evaluateExpression(expression, scope)
+  return value === null && argument === 'version' ? undefined : asHclString(value).trim()
 }
 
 function addProvider(

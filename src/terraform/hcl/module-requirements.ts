@@ -4,14 +4,10 @@ import { parseModuleVersionConstraint } from '../protocol/versions/version-const
 import { scanWithinBudget } from './budgeted-scan.ts'
 import { scanComputedProviders } from './computed-providers.ts'
 import type { ModuleConfiguration } from './configuration.ts'
-import { type ModuleCallBlock, readFileDeclarations } from './configuration-file.ts'
+import type { ModuleCallBlock } from './configuration-file.ts'
 import { EMPTY_EVALUATION_SCOPE, evaluateExpression, type HclEvaluationScope } from './evaluation.ts'
-import { getTerraformFileKind, selectTerraformOrTofuFiles } from './file-names.ts'
-import { getBlocksOfType, type HclBody } from './hcl-body.ts'
-import { evaluateSource, readTfVar } from './init-environment.ts'
-import type { HclJsonBlockSchema } from './json-syntax.ts'
-import { LOCK_FILE_NAME } from './lock-file.ts'
-import { scanLockFile } from './lock-file-scan.ts'
+import { getTerraformFileKind } from './file-names.ts'
+import { evaluateSource } from './init-environment.ts'
 import { addModuleDeclarationsOnce, mergeModuleFiles } from './module-declarations.ts'
 import { createHclModuleScope, type InputVariableLookup, type TypedVariableLookup } from './module-scope.ts'
 import {
@@ -19,7 +15,6 @@ import {
   evaluateHclOrReportProblem,
   evaluateHclStringArgument,
   type InitRequirements,
-  parseScannedFileOrReport,
   type RequirementLocation,
   type RequirementScan,
   type RequirementScanProblem,
@@ -27,10 +22,6 @@ import {
 import { chargeScan, pauseScan, SCAN_STEPS } from './scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from './source-tree.ts'
 import { readSymbolLibrary, reportUnknownSymbolsSyntax, type SymbolsBlock } from './symbol-library.ts'
-import { warnOfUnknownBlocks } from './unknown-blocks.ts'
-import { findVarInTfCliArgsEnv, getTestDirectory } from './variable-arguments.ts'
-import { AutoLoadedTfvars } from './variable-files.ts'
-import { TF_VAR_PREFIX } from './withheld-tf-var.ts'
 
 /** How a module is called. */
 export interface ModuleCallContext {
@@ -71,70 +62,6 @@ const NO_CALLER: ModuleCallContext = { inputs: () => undefined }
 const MISSING_LIBRARY_REMEDY = 'Correct the path, or check out its git submodule.'
 const MISSING_TEST_MODULE_REMEDY =
   'The path must start where init runs. If init gets -test-directory, pass --env TF_CLI_ARGS=-test-directory=DIR. Otherwise, correct the path or check out its git submodule.'
-const VARIABLES = { variables: { labels: 0 } }
-const TEST_SCHEMA: HclJsonBlockSchema = {
-  ...VARIABLES,
-  run: { labels: 1, blocks: { module: { labels: 0 }, ...VARIABLES } },
-  provider: { labels: 1 },
-}
-
-/**
- * Reads a root module as `init` does: with its variable files, lock file and tests. `given` has the values that reach
- * the client as `TF_VAR_…` unless that is already set, and `forced` overrides all other values.
- */
-export async function scanRootModule(
-  directory: SourceDirectory,
-  scan: RequirementScan,
-  {
-    given,
-    forced,
-    testDirectory,
-  }: { given?: InputVariableLookup; forced?: TypedVariableLookup; testDirectory?: string } = {},
-): Promise<void> {
-  const { tree, path } = directory
-  const names = (await tree.files.list(path)) ?? []
-  if (names.includes(LOCK_FILE_NAME)) scanLockFile(directory, scan)
-  const variables = AutoLoadedTfvars.of(directory, names)
-  const { environment } = tree.files
-  const inputs: TypedVariableLookup = (name, type) => {
-    const overriding = forced?.(name, type)
-    if (overriding !== undefined) return overriding
-    const argument = findVarInTfCliArgsEnv(name, environment)
-    if (argument !== undefined) return type.read(argument)
-    const inFile = variables.get(name)
-    if (inFile !== undefined) return inFile
-    if (environment?.has(TF_VAR_PREFIX + name)) return readTfVar(environment, name, type)
-    const value = given?.(name)
-    return value === undefined ? undefined : type.read(value)
-  }
-  const tests = await readTests(directory, testDirectory ?? getTestDirectory(environment), scan)
-  const merger = await mergeModuleFiles(directory, names, scan)
-  // Only OpenTofu installs the providers that test files configure, and applies their versions to the root.
-  for (const { file, body } of scan.client === 'tofu' ? tests : []) {
-    merger.addTestProviders(file, () => readFileDeclarations({ ...body, blocks: getBlocksOfType(body, 'provider') }))
-  }
-  const configuration = merger.merged()
-  if (configuration.hasBackend || tests.length > 0) scan.requirements.roots.add(path)
-  const scope = await scanConfiguration(configuration, directory, scan, { inputs })
-  // A directory that only tests call stays a root: it is often an example.
-  const testing = { ...scan, optional: true, requirements: { ...scan.requirements, called: new Set<string>() } }
-  for (const { file, body } of tests) {
-    warnOfUnknownBlocks({ tree, path: file, body }, 'test', scan)
-    const fileScan = childScan(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
-    for (const run of getBlocksOfType(body, 'run')) {
-      const values = [...getBlocksOfType(body, 'variables'), ...getBlocksOfType(run.body, 'variables')]
-      for (const { body: call, line } of getBlocksOfType(run.body, 'module')) {
-        const attributes = new Map([...values.flatMap((each) => [...each.body.attributes]), ...call.attributes])
-        chargeScan(attributes.size * SCAN_STEPS.copy)
-        await scanModuleCall(
-          { name: run.labels[0] ?? '', attributes, file, line },
-          { directory, scope, root: path },
-          fileScan,
-        )
-      }
-    }
-  }
-}
 
 /** Reads a module and the local modules that it calls. */
 export async function scanModuleRequirements(
@@ -149,7 +76,7 @@ export async function scanModuleRequirements(
     return (await mergeModuleFiles(directory, (await tree.files.list(path)) ?? [], shared)).merged()
   }
   const configuration = await tree.memoize(`module ${scan.client} ${path}`, () => scan.budget.runShared(merge))
-  await scanConfiguration(configuration, directory, scan, caller)
+  await scanModuleConfiguration(configuration, directory, scan, caller)
 }
 
 /** Reads a symbol library and the local libraries that it calls. `init` ignores the `.tf` files of a library. */
@@ -214,7 +141,7 @@ export async function scanModuleCall(
     scanModuleRequirements(called, inner, { ...callContext, inputs })
   await followModuleCall(
     { from: directory, source, version: version || undefined, origin },
-    childScan(scan, name),
+    createChildScan(scan, name),
     follow ?? asModule,
     caller,
   )
@@ -304,11 +231,12 @@ async function scanSymbolsBlock(
   }
 }
 
-function childScan(scan: RequirementScan, name: string): RequirementScan {
+export function createChildScan(scan: RequirementScan, name: string): RequirementScan {
   return scan.key === undefined ? scan : { ...scan, key: scan.key ? `${scan.key}.${name}` : name }
 }
 
-async function scanConfiguration(
+/** Reads the merged files of a module, and returns the scope of its expressions. */
+export async function scanModuleConfiguration(
   configuration: ModuleConfiguration,
   directory: SourceDirectory,
   scan: RequirementScan,
@@ -321,23 +249,4 @@ async function scanConfiguration(
   for (const block of configuration.libraries) await scanSymbolsBlock(block, directory, scan, [])
   for (const call of configuration.calls) await scanModuleCall(call, { directory, scope, root, chain }, scan)
   return scope
-}
-
-async function readTests(
-  { tree, path }: SourceDirectory,
-  testDirectory: string,
-  scan: RequirementScan,
-): Promise<{ file: string; body: HclBody }[]> {
-  const tests: { file: string; body: HclBody }[] = []
-  for (const directory of new Set([path, tree.resolve(path, testDirectory)])) {
-    for (const name of selectTerraformOrTofuFiles((await tree.files.list(directory)) ?? [], 'test', scan.client)) {
-      const file = joinSourceTreePath(directory, name)
-      const body = parseScannedFileOrReport({ tree, path: file }, { ...scan, optional: true }, () =>
-        tree.parse(file, TEST_SCHEMA),
-      )
-      if (body !== undefined) tests.push({ file, body })
-      await pauseScan(scan)
-    }
-  }
-  return tests
 }

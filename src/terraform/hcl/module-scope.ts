@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import type { ModuleConfiguration } from './configuration.ts'
+import type { VariableDeclaration } from './configuration-file.ts'
 import { createHclDecodeFunctions } from './decode-functions.ts'
 import {
   createLazyHclObject,
@@ -32,6 +33,10 @@ export type InputVariableLookup = (name: string) => HclValue | undefined
 /** Like `InputVariableLookup`. A root module also gets values as text, which is parsed by the variable's type. */
 export type TypedVariableLookup = (name: string, type: VariableTypeConstraint) => HclValue | undefined
 
+export function createVariableType(name: string, { type, sensitive }: VariableDeclaration): VariableTypeConstraint {
+  return new VariableTypeConstraint(name, type, { isSensitive: sensitive === true || sensitive === 'true' })
+}
+
 /** What the expressions of a module can refer to during `init`. `root` is the directory that the client runs in. */
 export function createHclModuleScope(
   { locals, variables }: ModuleConfiguration,
@@ -40,8 +45,9 @@ export function createHclModuleScope(
   const { tree, path } = directory
   const variable = (name: string): HclValue => {
     assertHclInputIsNeeded()
-    const { default: fallback, type: written, nullable = true, sensitive } = variables.get(name) ?? {}
-    const type = new VariableTypeConstraint(name, written, { isSensitive: sensitive === true || sensitive === 'true' })
+    const declared = variables.get(name) ?? {}
+    const { default: fallback, nullable = true } = declared
+    const type = createVariableType(name, declared)
     const given = inputs(name, type)
     if (given !== undefined && (given !== null || asHclBoolean(evaluateExpression(nullable, EMPTY_EVALUATION_SCOPE))))
       return type.convert(given)

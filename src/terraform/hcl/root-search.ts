@@ -31,7 +31,7 @@ export interface RootCandidate {
 
 export interface ScannedRootCandidate extends RootCandidate {
   /** For both clients together. */
-  readonly requirements: Pick<InitRequirements, 'called' | 'roots' | 'lockTargets'>
+  readonly requirements: Pick<InitRequirements, 'called' | 'roots' | 'lockTargets' | 'generated'>
 }
 
 interface ListedDirectory {
@@ -67,6 +67,17 @@ function listDirectoriesAbove(path: string): string[] {
   return names.map((_, count) => names.slice(0, count).join('/'))
 }
 
+/**
+ * A unit may come from another repository, and include any `.hcl` file above the path at which its stack generates it.
+ * The command sends those files from these directories, and from those above the top directory.
+ */
+export function listDirectoriesAboveUnits(generated: Iterable<string>): Set<string> {
+  const paths = new Set(generated)
+  // The directory of a nested stack is generated too.
+  const outermost = [...paths].map(listDirectoriesAbove).filter((above) => !above.some((path) => paths.has(path)))
+  return new Set(outermost.flat())
+}
+
 /** Undefined if the files of the directory make no configuration. */
 function toRootCandidate({ path, files }: ListedDirectory): RootCandidate | undefined {
   const kinds = new Set(files.map(({ name }) => getTerraformFileKind(name)))
@@ -91,8 +102,8 @@ export async function scanRootCandidate(
     await scanRootRequirements(directory, { ...scan, requirements })
   }
   // The module calls would keep the scopes of every candidate in memory.
-  const { called, roots, lockTargets } = requirements
-  return { called, roots, lockTargets }
+  const { called, roots, lockTargets, generated } = requirements
+  return { called, roots, lockTargets, generated }
 }
 
 /** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */

@@ -20,6 +20,8 @@ describe('expressions in required_providers', () => {
     ['a default', 'acme/p 1.0.0', {}],
     ['a variable file', 'acme/p 2.0.0', { 'a.auto.tfvars': 'v = "2.0.0"' }],
     ['an overridden default', 'acme/p 2.0.0', { 'override.tf': 'variable "v" { default = "2.0.0" }' }],
+    ['a null version', 'acme/p any', { 'override.tf': 'variable "v" { default = null }' }],
+    ['a condition for null', 'hashicorp/p any', { 'override.tf': required('{ version = false ? var.v : null }') }],
     ['a constant override', 'hashicorp/p 3.0.0', { 'override.tf': required('"3.0.0"') }],
     ['a computed override', 'hashicorp/p > 1.0.0', { 'override.tf': required('{ version = "> #{var.v}" }') }],
     ['a provider block', 'acme/p 1.0.0, < 2.0', { 'a.tf': 'provider "p" { version = "< 2.0" }' }],
@@ -62,7 +64,7 @@ describe('expressions in required_providers', () => {
 
   it.each([
     ['unknown', 'has no default', ENTRY, variable()],
-    ['unknown', 'a string is required', ENTRY, variable('default = null')],
+    ['unknown', 'a string is required', '{ source = var.v }', variable('default = null')],
     ['unknown', 'itself', '{ source = local.a }', 'locals { a = local.a }'],
     ['invalid', 'not a version constraint', ENTRY, variable('default = "newest"')],
     ['invalid', 'not a provider address', '{ source = var.v }', variable('default = "a/b/c/d"')],

@@ -49,6 +49,25 @@ describe('Terraform test files', () => {
     ])
   })
 
+  const variable = (version: string) => block('variable "v"', `default = "${version}"`)
+  const values = (version: string) => block('variables', `v = "${version}"`)
+  const given = { 'terraform.tfvars': 'v = "2.0.0"' }
+  const runSetup = (...lines: string[]) => block('run "r"', ...lines, block('module', 'source = "./setup"'))
+
+  it.each<[string, HclFilesByPath, string, string]>([
+    ['a value of the root', given, '2.0.0', '1.0.0'],
+    ['a value that the root does not declare', { ...given, 'main.tf': '' }, '1.0.0', '1.0.0'],
+    ['the default of the root', {}, '1.0.0', '1.0.0'],
+    ['the variables of the file', { 'a.tftest.hcl': values('3.0.0') + runSetup() }, '1.0.0', '1.0.0'],
+    ['the variables of the run', { 'a.tftest.hcl': runSetup(values('4.0.0')) }, '1.0.0', '4.0.0'],
+    ['values of the root and the run', { ...given, 'a.tftest.hcl': runSetup(values('4.0.0')) }, '2.0.0', '4.0.0'],
+  ])("a test's module gets what each client gives it, with %s", async (_, more, forTerraform, forTofu) => {
+    const setup = variable('1.0.0') + block('module "m"', 'source = "a/b/c"', 'version = var.v')
+    const all = { 'main.tf': variable('9.0.0'), 'a.tftest.hcl': runSetup(), 'setup/main.tf': setup, ...more }
+    expect(listRemoteModuleCalls(await scanRequirements(all))).toEqual([`a/b/c ${forTerraform}`])
+    expect(listRemoteModuleCalls(await scanRequirements(all, '', 'tofu'))).toEqual([`a/b/c ${forTofu}`])
+  })
+
   it.each(['"newest"', 'var.version'])('the provider version %s in a test is an optional problem', async (version) => {
     const needs = await scanRequirements(
       { 'a.tftest.hcl': block('provider "a"', `version = ${version}`), 'main.tf': '' },
@@ -233,15 +252,6 @@ describe('a Terragrunt stack', () => {
       'github.com/a/b?ref=v2',
     ])
     expect(formatScanProblems(await follow(needs, { 'main.tf': '' }))).toEqual([])
-  })
-
-  it('a file that only a remote unit reads is reported as not sent, not treated as missing', async () => {
-    const needs = await scanRequirements({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
-    const ref = (name: string) => ({
-      'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
-    })
-    expect(listRemoteModuleCalls(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
-    expect(formatScanProblems(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not given')])
   })
 
   it('Terragrunt stacks may be nested at most 10 deep', async () => {

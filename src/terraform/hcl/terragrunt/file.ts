@@ -99,7 +99,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
     })
     this.scope = {
       names: this.#names,
-      functions: { ...createHclFileFunctions({ tree: context.visible, path: getSourceTreeParentPath(path) }), ...own },
+      functions: { ...createHclFileFunctions({ tree, path: getSourceTreeParentPath(path) }), ...own },
     }
     this.#resetNames()
   }
@@ -165,7 +165,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
     } catch (error) {
       if (!(error instanceof HclFileError)) throw error
       const location = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
-      const isMissing = context.visible.files.exists?.(path) === false
+      const isMissing = this.#tree.files.exists?.(path) === false
       throw isMissing
         ? new HclNotConstantError(`${location} does not exist`, TERRAGRUNT_MISSING_FILE_REMEDY)
         : new HclNotConstantError(`${location}: ${error.message}`)
@@ -254,16 +254,16 @@ export class TerragruntFile implements TerragruntConfigLayer {
 
   #readConfig(written: string, fallback: HclValue | undefined): HclValue {
     const tree = this.#tree
-    const { directory, visible } = this.#context
+    const { directory } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!visible.exists(named)) {
+    if (!tree.exists(named)) {
       return fallback === undefined
         ? throwCatchableHclError('read_terragrunt_config() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
         : fallback
     }
     const inside = joinSourceTreePath(named, 'terragrunt.hcl')
-    const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
-    if (visible.files.read(path) === undefined) throw visible.createUnknownFileError()
+    const path = !tree.files.read(named) && tree.files.exists?.(inside) ? inside : named
+    if (tree.files.read(path) === undefined) throw tree.createUnknownFileError()
     const file = this.#open(path, {
       ...this.#context,
       directory: { tree, path: getSourceTreeParentPath(path) },

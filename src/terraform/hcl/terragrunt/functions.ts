@@ -6,7 +6,7 @@ import { parseHclTemplate } from '../expression-syntax.ts'
 import type { HclFunctionTable } from '../functions.ts'
 import { HclFileError, parseHclWithinLimits } from '../hcl-file-error.ts'
 import { useRunnerVariable } from '../runner-variables.ts'
-import type { SourceDirectory, SourceTree } from '../source-tree.ts'
+import type { SourceDirectory } from '../source-tree.ts'
 import {
   asHclObject,
   asHclString,
@@ -24,8 +24,6 @@ export const TERRAGRUNT_MISSING_FILE_REMEDY = 'Add the missing file, or skip the
 export interface TerragruntContext {
   /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
   readonly directory: SourceDirectory
-  /** The files of the same tree, as functions see them. */
-  readonly visible: SourceTree
   /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
   readonly original: string
   /** The `values` that the stack passes to the unit. */
@@ -94,7 +92,7 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
     // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
     read_tfvars_file: (written) => {
       const path = tree.resolve(directory.path, asHclString(written))
-      if (!context.visible.exists(path))
+      if (!tree.exists(path))
         throwCatchableHclError('read_tfvars_file() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
       return readVariableFile(tree, path)
     },
@@ -105,21 +103,18 @@ export function createTerragruntFunctions(context: TerragruntContext, file: Call
   }
 }
 
-function findInParentDirectories(
-  { directory: { tree, path }, visible }: TerragruntContext,
-  name: string,
-): string | undefined {
+function findInParentDirectories({ directory: { tree, path } }: TerragruntContext, name: string): string | undefined {
   let isCertain = true
   for (let directory = tree.absolute(path); directory !== posix.dirname(directory); ) {
     directory = posix.dirname(directory)
     const candidate = joinPosixPath(directory, name)
-    const found = visible.files.exists?.(tree.resolve('', candidate))
+    const found = tree.files.exists?.(tree.resolve('', candidate))
     if (found) return candidate
     isCertain &&= found === false
   }
   // Without a location, the top directory stands for `/`, although it has parents too.
-  if (visible.files.location === undefined) isCertain &&= visible.files.exists?.(joinPosixPath('..', name)) === false
-  if (!isCertain) throw visible.createUnknownFileError()
+  if (tree.files.location === undefined) isCertain &&= tree.files.exists?.(joinPosixPath('..', name)) === false
+  if (!isCertain) throw tree.createUnknownFileError()
   return undefined
 }
 

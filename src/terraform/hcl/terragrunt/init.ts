@@ -2,9 +2,10 @@ import { posix } from 'node:path'
 import { joinPosixPath } from '../../../base/posix-path.ts'
 import { getTerraformFileKind } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
-import { followModuleCall, scanRootModule } from '../module-requirements.ts'
+import { followModuleCall } from '../module-requirements.ts'
 import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.ts'
 import { forkRequirementScan, InitRequirements, type RequirementScan } from '../requirement-scan.ts'
+import { scanRootModule } from '../root-module.ts'
 import { createInMemorySourceFileSystem, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
 import { findVarInTfCliArgsEnv } from '../variable-arguments.ts'
@@ -13,7 +14,6 @@ import { TerragruntInitArguments } from './arguments.ts'
 import { createExcludeFromCopyMatcher, overlayTerragruntUnitOnModule } from './copy.ts'
 import { generateTerragruntFiles, type TerragruntGeneratedFilesByPath } from './generate.ts'
 import { assertNoVariablesBlockSets, findTerragruntInput, type TerragruntConfigLayer } from './layers.ts'
-import type { TerragruntVisibleFiles } from './visible-files.ts'
 
 type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) => boolean }
 
@@ -27,25 +27,19 @@ export class TerragruntInitScanner {
   readonly #outcomes: readonly TerragruntGeneratedFilesByPath[]
 
   /** Call this before the module is fetched, so that a scan that fetches nothing opens the same files. */
-  static async prepare(
-    unit: SourceDirectory,
-    layers: readonly TerragruntConfigLayer[],
-    visible: TerragruntVisibleFiles,
-    scan: RequirementScan,
-  ) {
-    return new TerragruntInitScanner(unit, layers, visible, scan, await generateTerragruntFiles(unit, layers, scan))
+  static async prepare(unit: SourceDirectory, layers: readonly TerragruntConfigLayer[], scan: RequirementScan) {
+    return new TerragruntInitScanner(unit, layers, scan, await generateTerragruntFiles(unit, layers, scan))
   }
 
   private constructor(
     unit: SourceDirectory,
     layers: readonly TerragruntConfigLayer[],
-    visible: TerragruntVisibleFiles,
     scan: RequirementScan,
     outcomes: readonly TerragruntGeneratedFilesByPath[],
   ) {
     this.#unit = unit
     this.#layers = layers
-    this.#arguments = new TerragruntInitArguments({ tree: visible.tree, path: unit.path }, layers)
+    this.#arguments = new TerragruntInitArguments(unit, layers)
     this.#upgrades = this.#arguments.upgrades
     this.#isExcluded = createExcludeFromCopyMatcher(unit, layers, scan)
     this.#outcomes = outcomes

@@ -5,12 +5,7 @@ import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { evaluateSource } from '../init-environment.ts'
-import {
-  type CalledModuleScanner,
-  type EvaluatedModuleCall,
-  followModuleCall,
-  scanRootModule,
-} from '../module-requirements.ts'
+import { type CalledModuleScanner, type EvaluatedModuleCall, followModuleCall } from '../module-requirements.ts'
 import {
   createRequirementLocation,
   evaluateHclOrReportProblem,
@@ -19,6 +14,7 @@ import {
   parseScannedFileOrReport,
   type RequirementScan,
 } from '../requirement-scan.ts'
+import { scanRootModule } from '../root-module.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { CatchableHclError, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
@@ -26,7 +22,6 @@ import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
 import { TerragruntInitScanner } from './init.ts'
 import { evaluateTerragruntArgument, findTerragruntArgumentOrBlock, type TerragruntConfigLayer } from './layers.ts'
-import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
 const FILE_PREFIX = /^file::?(?:\/\/)?/
@@ -49,11 +44,7 @@ export async function scanTerragruntUnit(
   generated?: StackGeneration,
 ): Promise<void> {
   const { tree } = unit
-  const visible = new TerragruntVisibleFiles(unit, {
-    isInStack: generated !== undefined,
-    isFetched: generated?.isFetched,
-  })
-  const own = await openTerragruntFile(unit, 'terragruntUnit', visible, scan, generated)
+  const own = await openTerragruntFile(unit, 'terragruntUnit', scan, generated)
   if (own === undefined) return await scanRootModule(unit, scan)
   const at = ({ path }: TerragruntConfigLayer, line: number) => createRequirementLocation({ tree, path }, line, scan)
   const withIncludes = (file: TerragruntFile) => [...file.includes.flatMap((block) => include(file, block) ?? []), file]
@@ -68,7 +59,7 @@ export async function scanTerragruntUnit(
       }
       return file.layersOf(block)
     })
-  const auto = await openTerragruntFile(unit, 'terragruntUnitAutoinclude', visible, scan, generated)
+  const auto = await openTerragruntFile(unit, 'terragruntUnitAutoinclude', scan, generated)
   const layers = [...withIncludes(own), ...(auto ? withIncludes(auto) : (generated?.overrides ?? []))]
   const given = (name: string) => tree.files.environment?.get(name)
   for (const name of SOURCE_VARIABLES.filter(given)) {
@@ -86,9 +77,10 @@ export async function scanTerragruntUnit(
   for (const { body } of getBlocksOfType(own.body, 'terraform'))
     noteSourceUpdatedWithCas(unit, own, body, scan, generated)
   for (const { path, body } of layers) warnOfUnknownBlocks({ tree, path, body }, 'terragrunt', scan)
-  const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
+  const init = await TerragruntInitScanner.prepare(unit, layers, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false
+  let isFetched = generated?.isFetched ?? false
   // A call of a remote module keeps its unit in memory until the whole request ends.
   const forgetValues = () => {
     own.forgetValues()
@@ -96,7 +88,7 @@ export async function scanTerragruntUnit(
   }
   const follow: CalledModuleScanner = async (module, inner) => {
     isRead = true
-    await init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
+    await init.read(module, inner, isFetched ? undefined : (call?.source.split('//')[1] ?? ''))
     forgetValues()
   }
   if (call === null) await follow(unit, scan, {})
@@ -111,7 +103,8 @@ export async function scanTerragruntUnit(
     await init.openOwnFiles(scan)
     forgetValues()
   }
-  visible.close()
+  // From now on, `follow` can only get a remote module.
+  isFetched = true
 }
 
 /** The call of the module of a unit. Null if the unit has no source, and undefined if that is unknown. */
@@ -164,7 +157,6 @@ export function noteSourceUpdatedWithCas(
 export async function openTerragruntFile(
   directory: SourceDirectory,
   kind: TerraformFileKind,
-  visible: TerragruntVisibleFiles,
   scan: RequirementScan,
   generated?: StackGeneration,
 ) {
@@ -182,7 +174,7 @@ export async function openTerragruntFile(
     if (written === undefined) throw new CatchableHclError('it needs the values of a stack')
     return createLazyHclObject(written.attributes, () => EMPTY_EVALUATION_SCOPE)
   }
-  const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
+  const context = { directory, original: path, values: generated?.values ?? values }
   return parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
 }
 

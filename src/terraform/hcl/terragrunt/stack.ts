@@ -28,7 +28,6 @@ import {
   type StackGeneration,
   scanTerragruntUnit,
 } from './requirements.ts'
-import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const MAX_STACK_DEPTH = 10
 
@@ -45,7 +44,6 @@ interface StackNesting {
 
 interface OpenStack extends StackNesting {
   readonly directory: SourceDirectory
-  readonly visible: TerragruntVisibleFiles
   readonly generated: StackGeneration | undefined
   /** Where it generates its units and stacks. That is not complete if it depends on a variable, or is unknown. */
   readonly placement: { readonly targets: StackLockTarget[]; isComplete: boolean }
@@ -66,9 +64,8 @@ export async function scanTerragruntStack(
     used: { instances: 0 },
   },
 ): Promise<void> {
-  const visible = new TerragruntVisibleFiles(directory, { isInStack: true, isFetched: generated?.isFetched })
-  const stack: OpenStack = { ...nesting, directory, visible, generated, placement: { targets: [], isComplete: true } }
-  const file = await openTerragruntFile(directory, 'terragruntStack', visible, scan, generated)
+  const stack: OpenStack = { ...nesting, directory, generated, placement: { targets: [], isComplete: true } }
+  const file = await openTerragruntFile(directory, 'terragruntStack', scan, generated)
   if (file === undefined) return allowAnyLockFile(stack, scan)
   for (const block of await listBlocks(file, stack, scan)) {
     await pauseScan(scan)
@@ -85,18 +82,17 @@ export async function scanTerragruntStack(
     }
   }
   if (!stack.placement.isComplete) allowAnyLockFile(stack, scan)
-  visible.close()
 }
 
 /** The blocks of the file and of those that it includes. An autoinclude block replaces those with the same name. */
 async function listBlocks(file: TerragruntFile, stack: OpenStack, scan: RequirementScan): Promise<StackBlock[]> {
-  const { directory, visible, generated } = stack
+  const { directory, generated } = stack
   const included = file.includes.flatMap((block) => {
     const location = createRequirementLocation({ ...directory, path: file.path }, block.line, scan)
     const other = evaluatePlacement('the include block', location, stack, scan, () => file.included(block))
     return other === undefined ? [] : [{ path: other.path, body: other.body, scope: file.scope }]
   })
-  const auto = await openTerragruntFile(directory, 'terragruntStackAutoinclude', visible, scan, generated)
+  const auto = await openTerragruntFile(directory, 'terragruntStackAutoinclude', scan, generated)
   const blocksOf = (layers: readonly TerragruntConfigLayer[]) =>
     layers.flatMap((layer) =>
       layer.body.blocks.filter(({ type }) => type === 'unit' || type === 'stack').map((block) => ({ layer, ...block })),
@@ -143,10 +139,11 @@ async function scanInstance(
   stack.placement.targets.push(lockTarget)
   const mayBeEmptied = stack.mayBeEmptied || mayEmptyDestination(source ?? '')
   let isRead = false
+  let isFetched = generated?.isFetched ?? false
   if (source !== undefined) scan.requirements.generated.set(path, undefined)
   const follow: CalledModuleScanner = async (from, inner) => {
     isRead = true
-    const generation = { values, source: from, overrides, isFetched: stack.visible.isClosed }
+    const generation = { values, source: from, overrides, isFetched }
     // Files of a package are readable once their directory is listed.
     const names = await from.tree.files.list(from.path)
     if (variables.length === 0) inner.requirements.generated.set(path, names)
@@ -161,6 +158,8 @@ async function scanInstance(
     await scanTerragruntUnit(await keepLockFile(copy, { copies, mayBeEmptied }, unitScan), unitScan, generation)
   }
   if (source !== undefined) await followTerragruntSource({ from: directory, source, origin }, scan, follow, generated)
+  // From now on, `follow` can only get a remote source.
+  isFetched = true
   if (!isRead || variables.length > 0) scan.requirements.lockTargets.push(lockTarget)
   // A scan that fetches nothing must open the lock file too, so that it is sent.
   if (!isRead && !isDisabled && block.type === 'unit') await findKeptLockFile(copies)
