@@ -83,9 +83,9 @@ describe('the budget of a root', () => {
     ['decoded text', { 'main.tf': using('jsondecode(file("a.json"))'), 'a.json': `{"a":"${'a'.repeat(500_000)}"}` }],
     ['decoded objects', { 'main.tf': using('jsondecode(file("a.json"))'), 'a.json': `[${'{},'.repeat(30_000)}{}]` }],
     [
-      'the variables that each run of a test gets',
+      "the variables that each module of a test's run gets",
       {
-        'a.tftest.hcl': `variables {\n${names(4_000)}}\n${numbered(40, (n) => `run "r${n}" {\nmodule {\nsource = "a/b/c"\n}\n}\n`)}`,
+        'a.tftest.hcl': `run "r" {\nvariables {\n${names(4_000)}}\n${'module {\nsource = "a/b/c"\n}\n'.repeat(40)}}\n`,
       },
     ],
     ['the blocks of a file that is opened again and again', readingConfig('a {}\n'.repeat(40_000))],

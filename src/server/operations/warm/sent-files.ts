@@ -18,7 +18,7 @@ const LATE_FILE_REMEDY =
   'The command looks only for the files that it needs without fetching a module. Make the value constant, or let "terramirror exec --record" list what init installs.'
 
 /**
- * The files of a request. One that the request lacks is missing only if the sender looked for it, and otherwise unknown.
+ * The files of a request. One that it lacks is missing if the sender looked for it, and otherwise unknown.
  *
  * Whoever posts code sends all of it, but no data files. The command reads the roots as the mirror does, but fetches no
  * modules. So it has looked for whatever the mirror looks for until `endRootScans`.
