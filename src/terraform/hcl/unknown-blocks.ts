@@ -9,30 +9,37 @@ export const KNOWN_BLOCK_TYPES = {
   symbols: /^(?:language|symbols|values|typedef|function)$/,
   test: /^(?:test|run|variables?|provider|mock_provider|override_(?:resource|data|module))$/,
   stack: /^(?:required_providers|provider|variable|locals|output|component|stack|removed)$/,
-  terragrunt:
-    /^(?:terraform|locals|inputs|variables|include|generate|remote_state|dependency|dependencies|feature|exclude|errors|catalog|unit|stack)$/,
 } as const
 
 /** No block of any client has more. */
 const MAX_LABELS = 2
 
+export const UNFOLLOWED_SOURCE_REMEDY =
+  'If a client downloads that source, warm it by name, or make it reachable for clients yourself.'
+
 /** A warning for each top-level block that a newer client may download something for. */
 export function findUnknownBlocksWithSource(
-  { attributes, blocks }: HclBody,
+  body: HclBody,
   kind: keyof typeof KNOWN_BLOCK_TYPES,
 ): Omit<RequirementScanProblem, 'file'>[] {
-  const native = blocks.filter(({ body }) => body.attributes.has('source'))
+  return listBlocksWithSource(body, (type) => !KNOWN_BLOCK_TYPES[kind].test(type)).map(({ type, line }) => ({
+    line,
+    kind: 'unknown',
+    isWarning: true,
+    reason: `the source of the ${JSON.stringify(type)} block is not followed, because this mirror does not know that block`,
+    remedy: UNFOLLOWED_SOURCE_REMEDY,
+  }))
+}
+
+/** The top-level blocks of the selected types that have a `source`. */
+export function listBlocksWithSource(
+  { attributes, blocks }: HclBody,
+  isSelected: (type: string) => boolean,
+): { readonly type: string; readonly line: number }[] {
+  const native = blocks.filter(({ type, body }) => body.attributes.has('source') && isSelected(type))
   // In the JSON syntax, a block of an unknown type looks like an argument.
-  const json = [...attributes].flatMap(([type, { value, line }]) => (hasSource(value) ? { type, line } : []))
-  return [...native, ...json]
-    .filter(({ type }) => !KNOWN_BLOCK_TYPES[kind].test(type))
-    .map(({ type, line }) => ({
-      line,
-      kind: 'unknown',
-      isWarning: true,
-      reason: `the source of the ${JSON.stringify(type)} block is not followed, because this mirror does not know that block`,
-      remedy: 'If a client downloads that source, warm it by name, or make it reachable for clients yourself.',
-    }))
+  const json = [...attributes].filter(([type, { value }]) => isSelected(type) && hasSource(value))
+  return [...native, ...json.map(([type, { line }]) => ({ type, line }))]
 }
 
 /** Adds the warnings of `findUnknownBlocksWithSource` for the file at `path`. */

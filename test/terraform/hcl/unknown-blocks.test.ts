@@ -40,3 +40,32 @@ it.each<HclFilesByPath>([
 ])('a setting that is named source, and an unknown block without a source, get no warning: %j', async (files) => {
   expect((await scanRequirements(files)).problems).toEqual([])
 })
+
+it.each<[string, HclFilesByPath]>([
+  ['terragrunt.hcl', { 'terragrunt.hcl': 'novel "a" {}\nnovel "b" {}' }],
+  ['terragrunt.hcl', { 'terragrunt.hcl': 'novel = true' }],
+  ['terragrunt.hcl', { 'terragrunt.hcl': 'terraform { novel = true }' }],
+  ['terragrunt.hcl', { 'terragrunt.hcl': 'terraform {\nnovel {}\n}' }],
+  ['terragrunt.hcl.json', { 'terragrunt.hcl.json': '{"novel": {}}' }],
+  ['terragrunt.hcl.json', { 'terragrunt.hcl.json': '{"terraform": {"novel": true, "//": "a", "error_hook": {}}}' }],
+  ['root.hcl', { 'terragrunt.hcl': 'include { path = "root.hcl" }', 'root.hcl': 'terraform { novel = true }' }],
+  ['terragrunt.autoinclude.hcl', { 'terragrunt.hcl': '', 'terragrunt.autoinclude.hcl': 'novel {}' }],
+  ['terragrunt.stack.hcl', { 'terragrunt.stack.hcl': 'novel {}' }],
+])('an unknown name in %s gets a warning with the newest known Terragrunt: %j', async (file, files) => {
+  const reason = expect.stringMatching(/^"novel" .* Terragrunt up to \d/)
+  const remedy = expect.stringContaining('exec --record')
+  expect((await scanRequirements(files)).problems).toMatchObject([{ file, isWarning: true, reason, remedy }])
+})
+
+it('the names of old and new releases of Terragrunt get no warning', async () => {
+  const text = 'skip = false\nretryable_errors = []\nvalues {}\noutputs {}\nengine {}\nterraform { mutable = true }'
+  expect((await scanRequirements({ 'terragrunt.hcl': text })).problems).toEqual([])
+})
+
+it.each<HclFilesByPath>([
+  { 'terragrunt.hcl': withSource('engine') },
+  { 'terragrunt.hcl.json': '{"engine": {"source": "a"}}' },
+])("the source of Terragrunt's engine gets a warning: %j", async (files) => {
+  const reason = expect.stringContaining('"engine" block is not followed')
+  expect((await scanRequirements(files)).problems).toMatchObject([{ isWarning: true, reason }])
+})

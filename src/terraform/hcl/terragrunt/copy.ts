@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { compileFileGlob, MAX_FILE_GLOB_LENGTH } from '../file-glob.ts'
 import { getTerraformFileKind } from '../file-names.ts'
-import { getBlocksOfType } from '../hcl-body.ts'
+import { getBlocksOfType, type HclBlock } from '../hcl-body.ts'
 import { createRequirementLocation, evaluateHclOrReportProblem, type RequirementScan } from '../requirement-scan.ts'
 import { chargeScan, SCAN_STEPS } from '../scan-budget.ts'
 import {
@@ -11,7 +11,7 @@ import {
   type SourceFileSystem,
   SourceTree,
 } from '../source-tree.ts'
-import { asHclList, asHclString, HclNotConstantError, type HclValue } from '../value.ts'
+import { asHclBoolean, asHclList, asHclString, HclNotConstantError, type HclValue } from '../value.ts'
 import type { TerragruntGeneratedFile, TerragruntGeneratedFilesByPath } from './generate.ts'
 import { evaluateTerragruntArgument, type TerragruntConfigLayer } from './layers.ts'
 
@@ -135,18 +135,24 @@ export function createExcludeFromCopyMatcher(
   const firstShallow = blocks.findIndex(({ layer }) => !layer.isDeep)
   const merged = firstShallow < 0 ? blocks : blocks.slice(0, firstShallow + 1)
   const patterns = merged.flatMap(({ layer, block }) => {
-    const read = () =>
-      asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).flatMap(compilePattern)
-    return (
-      evaluateHclOrReportProblem(
-        'exclude_from_copy',
-        createRequirementLocation({ tree, path: layer.path }, block.line, scan),
-        scan,
-        read,
-      ) ?? []
-    )
+    if (!block.body.attributes.has('exclude_from_copy')) return []
+    const location = createRequirementLocation({ tree, path: layer.path }, block.line, scan)
+    const read = () => {
+      if (runsInPlace(blocks)) return []
+      return asHclList(evaluateTerragruntArgument(layer, 'exclude_from_copy', block.body) ?? []).flatMap(compilePattern)
+    }
+    return evaluateHclOrReportProblem('exclude_from_copy', location, scan, read) ?? []
   })
   return (path) => path !== '' && patterns.some((matches) => matches(path))
+}
+
+/** With `no_dot_terragrunt_cache`, Terragrunt copies nothing, so it leaves nothing out. */
+function runsInPlace(blocks: readonly { layer: TerragruntConfigLayer; block: HclBlock }[]): boolean {
+  for (const { layer, block } of blocks.toReversed()) {
+    const value = evaluateTerragruntArgument(layer, 'no_dot_terragrunt_cache', block.body)
+    if (value !== null) return asHclBoolean(value)
+  }
+  return false
 }
 
 /** Tests for the paths that the pattern names, and for those below them. */

@@ -1,15 +1,12 @@
+import { posix } from 'node:path'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import { createLazyHclObject, type HclEvaluationScope } from '../evaluation.ts'
+import { getTerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock, type HclBody, type HclExpressionWithLine } from '../hcl-body.ts'
-import { HclFileError } from '../hcl-file-error.ts'
-import type { HclJsonBlockSchema } from '../json-syntax.ts'
 import { createHclFileFunctions } from '../module-scope.ts'
-import { useRunnerVariable } from '../runner-variables.ts'
 import { chargeScan, SCAN_STEPS } from '../scan-budget.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceTree } from '../source-tree.ts'
 import {
-  asHclBoolean,
-  asHclNumber,
   asHclObject,
   asHclString,
   createHclObject,
@@ -18,7 +15,7 @@ import {
   type HclValue,
   lazyHclValue,
 } from '../value.ts'
-import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../withheld-tf-var.ts'
+import { createTerragruntFeatures } from './features.ts'
 import {
   createTerragruntFunctions,
   TERRAGRUNT_MISSING_FILE_REMEDY,
@@ -33,18 +30,9 @@ import {
   listGenerateBlocks,
   type TerragruntConfigLayer,
 } from './layers.ts'
-
-const SCHEMA: HclJsonBlockSchema = {
-  terraform: {
-    labels: 0,
-    blocks: { extra_arguments: { labels: 1 }, before_hook: { labels: 1 }, after_hook: { labels: 1 } },
-  },
-  locals: { labels: 0 },
-  include: { labels: 0 },
-  generate: { labels: 1 },
-  feature: { labels: 1 },
-  variables: { labels: 0 },
-}
+import { createTerragruntCommandsObject, createTerragruntPathObject } from './path-and-commands.ts'
+import { openReferencedFile, parseTerragruntFile } from './syntax.ts'
+import { TERRAGRUNT_VALUES_FILE, TerragruntFileValues } from './values.ts'
 
 /** The arguments and blocks that Terragrunt exposes as they are written, and those that are not evaluated here. */
 const PLAIN_SETTINGS = [
@@ -68,8 +56,10 @@ const OTHER_SETTINGS = [
   'exclude',
   'feature',
   'local',
+  'outputs',
   'stack',
   'unit',
+  'values',
   'variables',
 ]
 
@@ -80,6 +70,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
   readonly scope: HclEvaluationScope
   readonly #context: TerragruntContext
   readonly #tree: SourceTree
+  readonly #values: TerragruntFileValues
   readonly #names = new Map<string, () => HclValue>()
   readonly #included = new Map<HclBlock, () => TerragruntFile>()
   /** The results of `#included` so far. */
@@ -89,7 +80,7 @@ export class TerragruntFile implements TerragruntConfigLayer {
   constructor(path: string, context: TerragruntContext) {
     const { tree } = context.directory
     this.path = path
-    this.body = tree.parseOnce('terragrunt', path, SCHEMA, (body) => body)
+    this.body = parseTerragruntFile({ tree, path })
     this.#context = context
     this.#tree = tree
     const own = createTerragruntFunctions(context, {
@@ -101,6 +92,9 @@ export class TerragruntFile implements TerragruntConfigLayer {
       names: this.#names,
       functions: { ...createHclFileFunctions({ tree: context.visible, path: getSourceTreeParentPath(path) }), ...own },
     }
+    this.#values = new TerragruntFileValues(this, context)
+    this.#names.set('path', () => createTerragruntPathObject(path, context, this.scope))
+    this.#names.set('commands', () => createTerragruntCommandsObject(this.scope))
     this.#resetNames()
   }
 
@@ -114,17 +108,13 @@ export class TerragruntFile implements TerragruntConfigLayer {
   }
 
   #resetNames(): void {
-    const locals = () => createLazyHclObject(listLocals(this.body), () => this.scope)
-    this.#names.set('local', lazyHclValue(locals))
-    this.#names.set(
-      'include',
-      lazyHclValue(() => this.#exposed()),
-    )
-    this.#names.set(
-      'feature',
-      lazyHclValue(() => this.#features()),
-    )
-    this.#names.set('values', this.#context.values)
+    const computed = {
+      local: () => createLazyHclObject(listLocals(this.body), () => this.scope),
+      include: () => this.#exposed(),
+      feature: () => createTerragruntFeatures(this.#layers(), this.#tree.files.environment),
+      values: () => this.#values.evaluate(),
+    }
+    for (const [name, compute] of Object.entries(computed)) this.#names.set(name, lazyHclValue(compute))
   }
 
   /** Its `include` blocks. Included files cannot include others. */
@@ -155,26 +145,21 @@ export class TerragruntFile implements TerragruntConfigLayer {
     return strategy === 'no_merge' ? [] : [{ path, body, scope, isDeep: strategy === 'deep' }]
   }
 
+  #layers(): TerragruntConfigLayer[] {
+    return [...this.includes.flatMap((block) => this.layersOf(block)), this]
+  }
+
   #includedPath({ body }: HclBlock): string {
     return this.#tree.resolve(this.#context.directory.path, asHclString(evaluateTerragruntArgument(this, 'path', body)))
   }
 
   #open(path: string, context: TerragruntContext): TerragruntFile {
-    try {
-      return new TerragruntFile(path, context)
-    } catch (error) {
-      if (!(error instanceof HclFileError)) throw error
-      const location = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
-      const isMissing = context.visible.files.exists?.(path) === false
-      throw isMissing
-        ? new HclNotConstantError(`${location} does not exist`, TERRAGRUNT_MISSING_FILE_REMEDY)
-        : new HclNotConstantError(`${location}: ${error.message}`)
-    }
+    return openReferencedFile(context.visible, path, () => new TerragruntFile(path, context))
   }
 
   /** The file as `include.NAME` and `read_terragrunt_config()` return it. */
   #asValue(): HclObjectValue {
-    const layers = lazyHclValue(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
+    const layers = lazyHclValue(() => this.#layers())
     const unknown = (name: string) => (): never => {
       throw new HclNotConstantError(`it refers to ${name} of another file, which is not evaluated`)
     }
@@ -215,35 +200,6 @@ export class TerragruntFile implements TerragruntConfigLayer {
     )
   }
 
-  #features(): HclObjectValue {
-    const files = [...this.includes.map((block) => this.included(block)), this]
-    return new Map(
-      files.flatMap((file) =>
-        getBlocksOfType(file.body, 'feature').map(({ labels: [name = ''], body }) => [
-          name,
-          () =>
-            createHclObject({ value: () => this.#feature(name, evaluateTerragruntArgument(file, 'default', body)) }),
-        ]),
-      ),
-    )
-  }
-
-  /** The value of a feature flag. A value from the environment gets the type of the default. */
-  #feature(name: string, fallback: HclValue): HclValue {
-    useRunnerVariable('TG_FEATURE')
-    const { environment } = this.#tree.files
-    const flags = (environment?.get('TG_FEATURE') ?? environment?.get('TERRAGRUNT_FEATURE'))?.split(',') ?? []
-    const given = flags
-      .findLast((flag) => flag.trim().startsWith(`${name}=`))
-      ?.replace(/^[^=]*=/, '')
-      .trim()
-    if (given === undefined) return fallback
-    if (given === WITHHELD_TF_VAR_VALUE) throw createWithheldTfVarError('TG_FEATURE')
-    if (typeof fallback === 'boolean') return asHclBoolean(given)
-    if (typeof fallback === 'number') return asHclNumber(given)
-    return given
-  }
-
   /** The directory of the included file: this one, or the one that the block `name` includes. */
   #parentDirectory(name: HclValue | undefined): string {
     const { directory, isIncluded } = this.#context
@@ -254,8 +210,11 @@ export class TerragruntFile implements TerragruntConfigLayer {
 
   #readConfig(written: string, fallback: HclValue | undefined): HclValue {
     const tree = this.#tree
-    const { directory, visible } = this.#context
+    const { directory, visible, generatedValues } = this.#context
     const named = tree.resolve(directory.path, written)
+    const isValuesFile = posix.basename(named) === TERRAGRUNT_VALUES_FILE
+    const generated = isValuesFile ? (generatedValues.get(getSourceTreeParentPath(named))?.() ?? null) : null
+    if (generated !== null) return generated
     if (!visible.exists(named)) {
       return fallback === undefined
         ? throwCatchableHclError('read_terragrunt_config() does not find its file', TERRAGRUNT_MISSING_FILE_REMEDY)
@@ -264,14 +223,16 @@ export class TerragruntFile implements TerragruntConfigLayer {
     const inside = joinSourceTreePath(named, 'terragrunt.hcl')
     const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
     if (visible.files.read(path) === undefined) throw visible.createUnknownFileError()
+    const parent = getSourceTreeParentPath(path)
+    const isStackFile = getTerraformFileKind(posix.basename(path))?.startsWith('terragruntStack')
     const file = this.#open(path, {
       ...this.#context,
-      directory: { tree, path: getSourceTreeParentPath(path) },
+      ...(isStackFile && { original: parent, isOfStack: true }),
+      directory: { tree, path: parent },
       isIncluded: false,
+      readFile: path,
     })
-    return path.endsWith('terragrunt.values.hcl')
-      ? createLazyHclObject(file.body.attributes, () => file.scope)
-      : file.#asValue()
+    return isValuesFile ? createLazyHclObject(file.body.attributes, () => file.scope) : file.#asValue()
   }
 }
 

@@ -20,16 +20,27 @@ import { readVariableFile } from './variable-file.ts'
 
 export const TERRAGRUNT_MISSING_FILE_REMEDY = 'Add the missing file, or skip the unit with --exclude.'
 
+/**
+ * The `values` that stacks pass, by the directory that they generate: that of a unit or stack, and those of the stacks
+ * around it. They are null for a block without `values`.
+ */
+export type GeneratedTerragruntValues = ReadonlyMap<string, () => HclValue>
+
 /** The unit or stack that a file is evaluated for. */
 export interface TerragruntContext {
   /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
   readonly directory: SourceDirectory
   /** The files of the same tree, as functions see them. */
   readonly visible: SourceTree
-  /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
+  /** The directory of the unit or stack, also in other files that `read_terragrunt_config()` reads. */
   readonly original: string
-  /** The `values` that the stack passes to the unit. */
-  readonly values: () => HclValue
+  /** `original` is the directory of a stack. */
+  readonly isOfStack: boolean
+  /** The configuration files of the unit or stack. */
+  readonly listing: { readonly directory: string; readonly names: readonly string[] }
+  readonly generatedValues: GeneratedTerragruntValues
+  /** Set in a file that `read_terragrunt_config()` reads, and in those that it includes. */
+  readonly readFile?: string
   /** True in a file that the unit includes. */
   readonly isIncluded?: boolean
 }

@@ -4,7 +4,12 @@ import { getTerraformFileKind } from '../file-names.ts'
 import { LOCK_FILE_NAME } from '../lock-file.ts'
 import { followModuleCall, scanRootModule } from '../module-requirements.ts'
 import type { InputVariableLookup, TypedVariableLookup } from '../module-scope.ts'
-import { forkRequirementScan, InitRequirements, type RequirementScan } from '../requirement-scan.ts'
+import {
+  createRequirementLocation,
+  forkRequirementScan,
+  InitRequirements,
+  type RequirementScan,
+} from '../requirement-scan.ts'
 import { createInMemorySourceFileSystem, joinSourceTreePath, type SourceDirectory, SourceTree } from '../source-tree.ts'
 import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
 import { findVarInTfCliArgsEnv } from '../variable-arguments.ts'
@@ -16,6 +21,9 @@ import { assertNoVariablesBlockSets, findTerragruntInput, type TerragruntConfigL
 import type { TerragruntVisibleFiles } from './visible-files.ts'
 
 type VariableSource = SourceDirectory & { readonly isExcluded?: (file: string) => boolean }
+
+/** Terragrunt 1.3 keeps these names for its `variables` blocks, and deletes other files with them from its cache. */
+const RESERVED_VARIABLE_FILE = /^terragrunt\.auto\.tfvars(?:\.json)?$/
 
 /** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
 export class TerragruntInitScanner {
@@ -102,6 +110,17 @@ export class TerragruntInitScanner {
     )
   }
 
+  #warnOfReservedFile(variable: string, scan: RequirementScan): void {
+    const path = this.#layers.at(-1)?.path ?? this.#unit.path
+    scan.requirements.problems.push({
+      ...createRequirementLocation({ ...this.#unit, path }, 1, scan),
+      kind: 'unknown',
+      isWarning: true,
+      reason: `var.${variable} may come from terragrunt.auto.tfvars or its JSON form, which Terragrunt 1.3 deletes before init`,
+      remedy: 'Give that file another name that ends in .auto.tfvars or .auto.tfvars.json.',
+    })
+  }
+
   async #readCopy(
     module: SourceDirectory,
     generated: TerragruntGeneratedFilesByPath,
@@ -121,8 +140,9 @@ export class TerragruntInitScanner {
       { ...unit, isExcluded: (file) => isExcluded(file, 'unit') },
       copy,
     ]
-    const inFiles = await readVariableFiles(
-      sources.slice(module.tree === unit.tree && module.path === unit.path ? 1 : 0),
+    const isOwnModule = module.tree === unit.tree && module.path === unit.path
+    const inFiles = await readVariableFiles(sources.slice(isOwnModule ? 1 : 0), (name) =>
+      this.#warnOfReservedFile(name, scan),
     )
     const { environment } = unit.tree.files
     const forced: TypedVariableLookup = (name, type) => {
@@ -178,12 +198,22 @@ export class TerragruntInitScanner {
 }
 
 /** The mirror gets the variable files of a directory merged, so it cannot know which directory takes precedence. */
-async function readVariableFiles(directories: readonly VariableSource[]): Promise<InputVariableLookup> {
+async function readVariableFiles(
+  directories: readonly VariableSource[],
+  onReservedFile: (variable: string) => void,
+): Promise<InputVariableLookup> {
   const all: AutoLoadedTfvars[] = []
   for (const each of directories) all.push(AutoLoadedTfvars.of(each, (await each.tree.files.list(each.path)) ?? []))
+  const find = (files: AutoLoadedTfvars, name: string, isExcluded: VariableSource['isExcluded']) => {
+    const value = files.get(name, isExcluded)
+    if (value === undefined) return undefined
+    const isDeleted = (file: string) => RESERVED_VARIABLE_FILE.test(file) || isExcluded?.(file) === true
+    if (tryEvaluateHcl(() => files.get(name, isDeleted)) !== value) onReservedFile(name)
+    return value
+  }
   return (name) => {
     const [value, ...others] = all
-      .map((files, n) => files.get(name, directories[n]?.isExcluded))
+      .map((files, n) => find(files, name, directories[n]?.isExcluded))
       .filter((each) => each !== undefined)
     if (others.every((other) => other === value)) return value
     throw new HclNotConstantError(

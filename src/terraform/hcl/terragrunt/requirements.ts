@@ -1,7 +1,6 @@
 import { posix } from 'node:path'
 import { joinPosixPath } from '../../../base/posix-path.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
-import { createLazyHclObject, EMPTY_EVALUATION_SCOPE } from '../evaluation.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
 import { evaluateSource } from '../init-environment.ts'
@@ -20,20 +19,28 @@ import {
   type RequirementScan,
 } from '../requirement-scan.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
-import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
-import { CatchableHclError, HclNotConstantError, type HclValue, tryEvaluateHcl } from '../value.ts'
+import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
 import { reportHooksThatMayEditConfig } from './arguments.ts'
 import { TerragruntFile } from './file.ts'
+import type { GeneratedTerragruntValues, TerragruntContext } from './functions.ts'
 import { TerragruntInitScanner } from './init.ts'
 import { evaluateTerragruntArgument, findTerragruntArgumentOrBlock, type TerragruntConfigLayer } from './layers.ts'
+import { parseTerragruntFile } from './syntax.ts'
+import { warnOfUnknownTerragruntNames } from './unknown-names.ts'
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
 const FILE_PREFIX = /^file::?(?:\/\/)?/
+const SHADOWED_JSON_WARNING = {
+  kind: 'unknown',
+  isWarning: true,
+  reason: 'only the terragrunt.hcl beside this file is read, although Terragrunt before 1.2.3 may read this one',
+  remedy: 'Remove one of the two files.',
+} as const
 
 /** How a stack generates a unit or another stack. */
 export interface StackGeneration {
-  readonly values: () => HclValue
+  readonly values: GeneratedTerragruntValues
   /** Where its files were copied from. */
   readonly source: SourceDirectory
   /** Its `autoinclude` blocks, which override its own file. */
@@ -85,7 +92,7 @@ export async function scanTerragruntUnit(
   reportHooksThatMayEditConfig(unit, layers, scan)
   for (const { body } of getBlocksOfType(own.body, 'terraform'))
     noteSourceUpdatedWithCas(unit, own, body, scan, generated)
-  for (const { path, body } of layers) warnOfUnknownBlocks({ tree, path, body }, 'terragrunt', scan)
+  for (const layer of layers) warnOfUnknownTerragruntNames(tree, layer, scan)
   const init = await TerragruntInitScanner.prepare(unit, layers, visible, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false
@@ -170,19 +177,27 @@ export async function openTerragruntFile(
 ) {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
-  const find = (wanted: TerraformFileKind) =>
+  const findAll = (wanted: TerraformFileKind) =>
     names
       .filter((name) => getTerraformFileKind(name) === wanted)
-      .map((name) => ({ tree, path: joinSourceTreePath(path, name) }))[0]
-  const [file, valuesFile] = [find(kind), find('terragruntValues')]
+      .sort()
+      .map((name) => ({ tree, path: joinSourceTreePath(path, name) }))
+  const [file, jsonFile] = findAll(kind)
+  const [valuesFile] = findAll('terragruntValues')
+  if (jsonFile !== undefined)
+    scan.requirements.problems.push({ ...createRequirementLocation(jsonFile, 1, scan), ...SHADOWED_JSON_WARNING })
   // A stack writes its `autoinclude` block over that file.
   if (file === undefined || (kind.endsWith('Autoinclude') && generated?.overrides.length)) return undefined
-  const written = valuesFile && parseScannedFileOrReport(valuesFile, scan, () => tree.parse(valuesFile.path, {}))
-  const values = () => {
-    if (written === undefined) throw new CatchableHclError('it needs the values of a stack')
-    return createLazyHclObject(written.attributes, () => EMPTY_EVALUATION_SCOPE)
+  // Terragrunt rejects an invalid values file even if no expression needs it.
+  if (valuesFile !== undefined) parseScannedFileOrReport(valuesFile, scan, () => parseTerragruntFile(valuesFile))
+  const context: TerragruntContext = {
+    directory,
+    visible: visible.tree,
+    original: path,
+    isOfStack: kind.startsWith('terragruntStack'),
+    listing: { directory: path, names },
+    generatedValues: generated?.values ?? new Map(),
   }
-  const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
   return parseScannedFileOrReport(file, scan, () => new TerragruntFile(file.path, context))
 }
 

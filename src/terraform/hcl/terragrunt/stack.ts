@@ -15,7 +15,6 @@ import {
 import { trackRunnerVariables } from '../runner-variables.ts'
 import { chargeScan, pauseScan, SCAN_STEPS } from '../scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
-import { warnOfUnknownBlocks } from '../unknown-blocks.ts'
 import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
 import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
 import type { TerragruntFile } from './file.ts'
@@ -28,6 +27,7 @@ import {
   type StackGeneration,
   scanTerragruntUnit,
 } from './requirements.ts'
+import { warnOfUnknownTerragruntNames } from './unknown-names.ts'
 import { TerragruntVisibleFiles } from './visible-files.ts'
 
 const MAX_STACK_DEPTH = 10
@@ -102,8 +102,7 @@ async function listBlocks(file: TerragruntFile, stack: OpenStack, scan: Requirem
       layer.body.blocks.filter(({ type }) => type === 'unit' || type === 'stack').map((block) => ({ layer, ...block })),
     )
   const overrides = auto ? [{ ...auto, scope: file.scope }] : (generated?.overrides ?? [])
-  for (const { path, body } of [...included, file, ...overrides])
-    warnOfUnknownBlocks({ tree: directory.tree, path, body }, 'terragrunt', scan)
+  for (const layer of [...included, file, ...overrides]) warnOfUnknownTerragruntNames(directory.tree, layer, scan)
   const overriding = blocksOf(overrides)
   const replaced = new Set(overriding.map(nameOf))
   return [...blocksOf([...included, file]).filter((block) => !replaced.has(nameOf(block))), ...overriding]
@@ -133,7 +132,8 @@ async function scanInstance(
   noteSourceUpdatedWithCas(directory, layer, block.body, scan, generated)
   const path = joinSourceTreePath(directory.path, target)
   const copies = stack.copies.map((copy) => ({ ...copy, path: joinSourceTreePath(copy.path, target) }))
-  const values = lazyHclValue(() => argument('values') ?? new Map())
+  const ownValues = lazyHclValue(() => argument('values'))
+  const values = new Map(generated?.values).set(path, ownValues)
   const overrides = getBlocksOfType(block.body, 'autoinclude').map(({ body }) => ({
     path: layer.path,
     scope: layer.scope,

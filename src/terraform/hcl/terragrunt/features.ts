@@ -1,0 +1,39 @@
+import { getBlocksOfType } from '../hcl-body.ts'
+import type { InitEnvironment } from '../init-environment.ts'
+import { useRunnerVariable } from '../runner-variables.ts'
+import { asHclBoolean, asHclNumber, createHclObject, type HclObjectValue, type HclValue } from '../value.ts'
+import { createWithheldTfVarError, WITHHELD_TF_VAR_VALUE } from '../withheld-tf-var.ts'
+import { evaluateTerragruntArgument, mergeLayerValues, type TerragruntConfigLayer } from './layers.ts'
+
+/** The `feature` object of the last layer. */
+export function createTerragruntFeatures(
+  layers: readonly TerragruntConfigLayer[],
+  environment: InitEnvironment | undefined,
+): HclObjectValue {
+  const names = layers.flatMap(({ body }) => getBlocksOfType(body, 'feature')).map(({ labels: [name = ''] }) => name)
+  const evaluate = (name: string) => {
+    const merged = mergeLayerValues(layers, (layer) => findDefault(layer, name)) ?? null
+    return applyEnvironment(name, merged, environment)
+  }
+  return new Map(names.map((name) => [name, () => createHclObject({ value: () => evaluate(name) })]))
+}
+
+function findDefault(layer: TerragruntConfigLayer, name: string): HclValue | undefined {
+  const block = getBlocksOfType(layer.body, 'feature').findLast(({ labels }) => labels[0] === name)
+  return block && evaluateTerragruntArgument(layer, 'default', block.body)
+}
+
+/** A value from the environment gets the type of the default. */
+function applyEnvironment(name: string, fallback: HclValue, environment: InitEnvironment | undefined): HclValue {
+  useRunnerVariable('TG_FEATURE')
+  const flags = (environment?.get('TG_FEATURE') ?? environment?.get('TERRAGRUNT_FEATURE'))?.split(',') ?? []
+  const given = flags
+    .findLast((flag) => flag.trim().startsWith(`${name}=`))
+    ?.replace(/^[^=]*=/, '')
+    .trim()
+  if (given === undefined) return fallback
+  if (given === WITHHELD_TF_VAR_VALUE) throw createWithheldTfVarError('TG_FEATURE')
+  if (typeof fallback === 'boolean') return asHclBoolean(given)
+  if (typeof fallback === 'number') return asHclNumber(given)
+  return given
+}
