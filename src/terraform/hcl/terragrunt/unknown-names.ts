@@ -79,7 +79,14 @@ export function warnOfUnknownTerragruntNames(
   const warn = (line: number, reason: string, remedy: string) => {
     const location = createRequirementLocation({ tree, path }, line, scan)
     chargeScan(reason.length * SCAN_STEPS.character)
-    const create = () => ({ file: location.file, line, kind: 'unknown', isWarning: true, reason, remedy })
+    const create = (): RequirementScanProblem => ({
+      file: location.file,
+      line,
+      kind: 'unknown',
+      isWarning: true,
+      reason,
+      remedy,
+    })
     scan.requirements.problems.push({ ...location, ...getOrCompute(warnings, reason, create) })
   }
   const check = (inner: HclBody, known: ReadonlySet<string>, where: string) => {
