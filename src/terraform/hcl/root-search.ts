@@ -67,10 +67,12 @@ function listDirectoriesAbove(path: string): string[] {
   return names.map((_, count) => names.slice(0, count).join('/'))
 }
 
-/**
- * A unit may come from another repository, and include any `.hcl` file above the path at which its stack generates it.
- * The command sends those files from these directories, and from those above the top directory.
- */
+/** A unit from another repository may read any file with such a name in the directories above it. */
+export function isNameSharedWithUnits(name: string): boolean {
+  return /^[^.].*\.hcl$/.test(name) || name === 'terragrunt.hcl.json'
+}
+
+/** The command sends the shared files of these directories, and of those above the top directory. */
 export function listDirectoriesAboveUnits(generated: Iterable<string>): Set<string> {
   const paths = new Set(generated)
   // The directory of a nested stack is generated too.

@@ -39,12 +39,15 @@ export class VariableTypeConstraint {
   /** Clients reject a source or version that is derived from such a variable. */
   readonly isSensitive: boolean
   readonly #name: string
+  /** How expressions refer to it. */
+  readonly #reference: string
   readonly #type: HclExpression | undefined
   #converted = 0
 
-  constructor(name: string, written: HclExpression | undefined, { isSensitive = false } = {}) {
+  constructor(name: string, written: HclExpression | undefined, { isSensitive = false, prefix = 'var' } = {}) {
     this.isSensitive = isSensitive
     this.#name = name
+    this.#reference = `${prefix}.${name}`
     // The JSON syntax has the type in a string.
     this.#type = typeof written === 'string' ? this.#parse(written, 'type') : written
   }
@@ -58,7 +61,7 @@ export class VariableTypeConstraint {
     const isLiteral = type === undefined || (isExpressionKind(type, 'name') && PRIMITIVES.has(type.name))
     if (isLiteral && given !== null && typeof given === 'object')
       throw new HclNotConstantError(
-        `var.${this.#name} gets its input as JSON text, which is not computed because unused members may be secret`,
+        `${this.#reference} gets its input as JSON text, which is not computed because unused members may be secret`,
         `Give the variable an object or list type, or pass --env TF_VAR_${this.#name}=JSON with the members that sources need.`,
       )
     if (isLiteral) return given === null ? null : String(given)
@@ -75,7 +78,7 @@ export class VariableTypeConstraint {
   }
 
   #convert(value: HclValue, type: HclExpression): HclValue {
-    if (++this.#converted > MAX_VALUES) throw new HclNotConstantError(`var.${this.#name} is too large`)
+    if (++this.#converted > MAX_VALUES) throw new HclNotConstantError(`${this.#reference} is too large`)
     if (value === null) return null
     const { name, args: [inner = ANY] = [] } = splitType(type)
     const primitive = PRIMITIVES.get(name)
@@ -93,7 +96,7 @@ export class VariableTypeConstraint {
       const given = asHclObject(value)
       return new Map(inner.entries.map(({ key, value }) => [String(key), this.#member(given.get(String(key)), value)]))
     }
-    throw new HclNotConstantError(`the type of var.${this.#name} is not understood`)
+    throw new HclNotConstantError(`the type of ${this.#reference} is not understood`)
   }
 
   #member(given: (() => HclValue) | undefined, type: HclExpression): () => HclValue {
@@ -112,7 +115,7 @@ export class VariableTypeConstraint {
     const distinct = [...new Set(items)]
     const primitives = distinct.filter((item) => typeof item !== 'object')
     if (distinct.length > 1 && primitives.length < distinct.length)
-      throw new HclNotConstantError(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
+      throw new HclNotConstantError(`${this.#reference} has a set of objects or lists, which is not evaluated`)
     const set = distinct.length > 1 ? primitives.sort((a, b) => (a < b ? -1 : 1)) : distinct
     HCL_LISTS_MARKED_AS_SETS.add(set)
     return set
@@ -123,7 +126,7 @@ export class VariableTypeConstraint {
       return parseHclExpression(text)
     } catch (error) {
       throw error instanceof HclFileError
-        ? new HclNotConstantError(`the ${what} of var.${this.#name} is not valid HCL`)
+        ? new HclNotConstantError(`the ${what} of ${this.#reference} is not valid HCL`)
         : error
     }
   }
@@ -133,7 +136,7 @@ export class VariableTypeConstraint {
       return compute()
     } catch (error) {
       throw error instanceof CatchableHclError
-        ? new HclNotConstantError(`var.${this.#name} is invalid: ${error.message}`)
+        ? new HclNotConstantError(`${this.#reference} is invalid: ${error.message}`)
         : error
     }
   }

@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
-import { listDirectoriesAboveUnits } from '../../../terraform/hcl/root-search.ts'
+import { isNameSharedWithUnits, listDirectoriesAboveUnits } from '../../../terraform/hcl/root-search.ts'
 import {
   createInMemorySourceFileSystem,
   getSourceTreeParentPath,
@@ -92,7 +92,7 @@ export class SentFiles {
   }
 
   #isSharedWithUnits(path: string): boolean {
-    if (!path.endsWith('.hcl') || this.#aboveUnits.size === 0) return false
+    if (!isNameSharedWithUnits(posix.basename(path)) || this.#aboveUnits.size === 0) return false
     const directory = getSourceTreeParentPath(path)
     return this.#aboveUnits.has(directory) || AT_OR_ABOVE_TOP.test(directory)
   }

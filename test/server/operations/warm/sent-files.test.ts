@@ -82,6 +82,13 @@ describe('a unit from another repository', () => {
     expect(await warm(checkout, fromParent('release.hcl'))).toEqual(fetched(version))
   })
 
+  test('includes a file that has no values, which then gets its fallback', async () => {
+    const root = 'inputs = { release = try(values.release, "1.0.0") }'
+    const checkout = { 'live/terragrunt.stack.hcl': stack('values = { release = "2.0.0" }'), 'root.hcl': root }
+    const unit = { 'terragrunt.hcl': block('include "root"', 'path = find_in_parent_folders("root.hcl")') }
+    expect(await warm(checkout, unit)).toEqual(fetched('1.0.0'))
+  })
+
   test('does not take another kind of file for missing', async () => {
     const checkout = { 'live/terragrunt.stack.hcl': stack(), 'release.txt': '2.0.0' }
     expect(await warm(checkout, fromParent('release.txt'))).toEqual(UNKNOWN)
