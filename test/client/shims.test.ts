@@ -3,8 +3,12 @@ import { existsSync } from 'node:fs'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { shellQuote } from '../../src/base/runtime/shell-quote.ts'
+import { splitClientArguments } from '../../src/client/exec/client-arguments.ts'
+import { isDownloadingCommand } from '../../src/client/exec/run-client.ts'
 import { ExecSession, type ExecSessionSettings } from '../../src/client/exec/session.ts'
 import { writeShims } from '../../src/client/exec/shims.ts'
+import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { BASE_ENV } from '../programs.ts'
 
@@ -69,5 +73,32 @@ describe.runIf(hasPrograms('git'))('a shim', () => {
     `git -C ${UNIT} fetch`,
   ])('starts Node.js for a call that may download: %s', async (command) => {
     expect(await run(command)).toEqual(['node'])
+  })
+
+  test.each<[string[], string | undefined]>([
+    [[], undefined],
+    [['-no-color'], undefined],
+    [['-chdir=a=b'], 'a=b'],
+    [['--chdir=a b'], 'a b'],
+    [['-chdir', 'infra'], 'infra'],
+    [['--chdir', 'infra'], 'infra'],
+    [['-chdir', 'init'], 'init'],
+    [['-chdir', 'plan'], 'plan'],
+    [['-chdir', '-chdir'], '-chdir'],
+    [['-chdir', ''], ''],
+    [['-chdir='], ''],
+    [['-chdirs'], undefined],
+    [['-no-color', '-chdir=a', '--chdir', 'b'], 'b'],
+  ])('finds the same subcommand as exec after %j', async (options, chdir) => {
+    for (const subcommand of ['init', 'get', 'plan', undefined]) {
+      const args = subcommand === undefined ? options : [...options, subcommand, '-chdir', 'other']
+      const downloads = subcommand === 'init' || subcommand === 'get'
+      expect(await run(['tofu', ...args].map(shellQuote).join(' ')), subcommand).toEqual([downloads ? 'node' : 'tofu'])
+      expect(splitClientArguments(args)).toMatchObject({ chdir, subcommand })
+      expect(isDownloadingCommand(args)).toBe(downloads)
+      expect(parseInitCommand('tofu', ['tofu', ...args], {})?.directory).toBe(
+        downloads ? resolve(chdir ?? '') : undefined,
+      )
+    }
   })
 })

@@ -10,6 +10,7 @@ import { restoreLfsFiles } from '../prepare/lfs-modules.ts'
 import { type RunInitParts, runInitWithPreparedProviders } from '../prepare/run-init.ts'
 import { type CommandExitStatus, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
+import { splitClientArguments } from './client-arguments.ts'
 import { buildGitConfigIncludeEnv } from './git-configuration.ts'
 import type { ExecSession } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
@@ -31,7 +32,7 @@ export function identifyTerraformOrTofuBinary(program: string, searchPath?: stri
 
 /** Whether these arguments of a client make it download something. */
 export function isDownloadingCommand(args: readonly string[]): boolean {
-  return DOWNLOADING_TERRAFORM_COMMANDS.includes(args.find((arg) => !arg.startsWith('-')) ?? '')
+  return DOWNLOADING_TERRAFORM_COMMANDS.includes(splitClientArguments(args).subcommand ?? '')
 }
 
 /**

@@ -8,8 +8,9 @@ import { ENV_PRESERVING_EXEC_SCRIPT } from '../../base/runtime/env-preserving-ex
 import { NO_DEBUGGER_FLAG } from '../../base/runtime/service-signals.ts'
 import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
 import { TERRAFORM_CLIS } from '../../terraform/protocol/client-configuration.ts'
-import { TERRAGRUNT_STORE_GLOB } from '../../terraform/protocol/git-rules.ts'
+import { TERRAGRUNT_FALLBACK_GLOB, TERRAGRUNT_STORE_GLOB } from '../../terraform/protocol/git-rules.ts'
 import { findOnPath } from './child-process.ts'
+import { CHDIR_OPTIONS } from './client-arguments.ts'
 import { appendGitConfigParameters } from './git-configuration.ts'
 import { listModuleGitConfigIncludes } from './git-module-rules.ts'
 import { GIT_OPTIONS_WITH_VALUE } from './git-routing.ts'
@@ -27,6 +28,7 @@ const DOWNLOAD_DIRECTORIES = [
   '.terragrunt-cache',
   '.terragrunt-stack',
   TERRAGRUNT_STORE_GLOB.slice(0, -1),
+  TERRAGRUNT_FALLBACK_GLOB,
   'terragrunt-cas-fetch-*',
   `${TERRAGRUNT_HASH}/${TERRAGRUNT_HASH}`,
   'getter[0-9]*/temp',
@@ -98,10 +100,18 @@ function formatClientShim(client: string, session: ExecSession, env: NodeJS.Proc
   return [
     ...removeFromPath(clientShims, gitShims, session.terragruntShim),
     ...defineSuspendRules(session, env),
-    'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
-    'for terramirror_other; do case $terramirror_other in -h | -help | --help) terramirror_word= ;; esac; done',
-    'case "$terramirror_word $* " in providers*" lock "* | providers*" mirror "*) ;; providers*) terramirror_word= ;; esac',
-    'case $terramirror_word in',
+    // Like `splitClientArguments`.
+    'terramirror_command= terramirror_is_value=',
+    'for terramirror_word; do',
+    '  case $terramirror_is_value$terramirror_word in',
+    `    ${CHDIR_OPTIONS.join(' | ')}) terramirror_is_value=-: ;;`,
+    '    -*) terramirror_is_value= ;;',
+    '    *) terramirror_command=$terramirror_word; break ;;',
+    '  esac',
+    'done',
+    'for terramirror_word; do case $terramirror_word in -h | -help | --help) terramirror_command= ;; esac; done',
+    'case "$terramirror_command $* " in providers*" lock "* | providers*" mirror "*) ;; providers*) terramirror_command= ;; esac',
+    'case $terramirror_command in',
     `  ${DOWNLOADING_TERRAFORM_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
     // A provisioner may run another `init`, so the client shims stay on the PATH. They stay only once, or a version
     // manager that calls this shim back would loop forever. The absence of the git shim marks the second call.
@@ -192,7 +202,8 @@ function formatGitShim(session: ExecSession, env: NodeJS.ProcessEnv): string[] {
     '    *) return 1 ;;',
     '  esac',
     `  terramirror_data=\${TF_DATA_DIR%/}`,
-    '  case $(terramirror_git "$@" rev-parse --absolute-git-dir) in',
+    // With the slash, a bare repository matches as a directory too.
+    '  case $(terramirror_git "$@" rev-parse --absolute-git-dir)/ in',
     `    ${DOWNLOAD_DIRECTORIES.map((each) => `*/${each}/*`).join(' | ')} | */"\${terramirror_data##*/}"/modules/*) return 0 ;;`,
     '  esac',
     '  return 1',

@@ -1,6 +1,7 @@
 import { realpathSync } from 'node:fs'
 import { normalize, resolve } from 'node:path'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
+import { splitClientArguments } from '../exec/client-arguments.ts'
 
 /** A call of a client's `init`, or of its `get`, which installs only modules. */
 export interface ParsedInitCommand {
@@ -19,6 +20,8 @@ export interface ParsedInitCommand {
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
   readonly isJson: boolean
+  /** With OpenTofu's `-json-into`, the client also writes its output to a file, as JSON. */
+  readonly hasJsonFile: boolean
   /** The values of `-var-file`. */
   readonly variableFiles: readonly string[]
   /** With `-plugin-dir`, the client takes providers only from there. */
@@ -29,7 +32,7 @@ export interface ParsedInitCommand {
 
 /** Options that have no effect on where providers come from. */
 const SAFE_OPTIONS = new Set(
-  'backend backend-config compact-warnings consolidate-errors consolidate-warnings force-copy get ignore-remote-version input json lock lock-timeout lockfile migrate-state no-color reconfigure test-directory upgrade var var-file'.split(
+  'backend backend-config compact-warnings consolidate-errors consolidate-warnings force-copy get ignore-remote-version input json json-into lock lock-timeout lockfile migrate-state no-color reconfigure test-directory upgrade var var-file'.split(
     ' ',
   ),
 )
@@ -40,12 +43,10 @@ export function parseInitCommand(
   argv: readonly string[],
   env: NodeJS.ProcessEnv,
 ): ParsedInitCommand | undefined {
-  const args = argv.slice(1)
-  const chdir = /^-chdir=(.+)/.exec(args[0] ?? '')?.[1]
-  const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)
+  const { chdir, subcommand, others } = splitClientArguments(argv.slice(1))
   if (subcommand !== 'init' && subcommand !== 'get') return undefined
   const fromVariables = `${env.TF_CLI_ARGS_init ?? ''} ${env.TF_CLI_ARGS ?? ''}`.replaceAll(/["']/g, '').split(/\s+/)
-  const pairs = [...fromVariables, ...given].flatMap((arg, index, all): [string, string][] => {
+  const pairs = [...fromVariables, ...others].flatMap((arg, index, all): [string, string][] => {
     const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(arg) ?? []
     if (name === undefined) return []
     return [[name, value ?? (/^(?:lockfile|from-module|var-file)$/.test(name) ? (all[index + 1] ?? '') : 'true')]]
@@ -65,6 +66,7 @@ export function parseInitCommand(
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isJson: options.has('json'),
+    hasJsonFile: options.has('json-into'),
     variableFiles: pairs.flatMap(([name, value]) => (name === 'var-file' ? [value] : [])),
     hasPluginDirectory: options.has('plugin-dir'),
     hasOnlySafeOptions: [...options.keys()].every((name) => SAFE_OPTIONS.has(name)),

@@ -75,8 +75,10 @@ export async function resolveVersionsByTrialInit(
   await writeFile(config, sources.withRegistry(registry), { mode: 0o600 })
 
   // A data directory that is in use names a backend, whose state the client would read in spite of `-backend=false`.
-  // With `-json`, the messages about modules must be a part of the real output.
-  const isInPlace = !init.isJson && (await readdir(init.dataDirectory).catch(() => [])).length === 0
+  const isUnused = (await readdir(init.dataDirectory).catch(() => [])).length === 0
+  // In JSON, the messages about modules must be a part of the real output.
+  const printsJson = init.isJson || init.hasJsonFile
+  const isInPlace = isUnused && !printsJson
   for (const name of MODULE_STATE.filter((each) => existsSync(join(init.dataDirectory, each))))
     await cp(join(init.dataDirectory, name), join(work, name), { dereference: true })
   const workspaces = await listWorkspaceDirectories(init)
@@ -87,8 +89,12 @@ export async function resolveVersionsByTrialInit(
 
   // With `-upgrade`, the real `init` chooses again. A rare wrong guess is cheaper than downloading all modules twice.
   const skipsModules = init.isUpgrade && !isInPlace
+  const argv = [...init.argv, '-backend=false', '-input=false']
+  if (skipsModules) argv.push('-get=false')
+  // The last value wins. The user's file may be a pipe, whose reader must not get the trial's errors.
+  if (init.hasJsonFile) argv.push(`-json-into=${join(work, 'output.json')}`)
   const exitStatus = await runner.run(
-    [...init.argv, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
+    argv,
     {
       ...withoutTerragruntPluginCache(env),
       ...(!isInPlace && { TF_DATA_DIR: work }),

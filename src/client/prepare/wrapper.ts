@@ -1,6 +1,7 @@
 import { execFile } from 'node:child_process'
 import { readFile, stat, writeFile } from 'node:fs/promises'
 import { type ExecChildProcessRunner, findOnPath } from '../exec/child-process.ts'
+import { splitClientArguments } from '../exec/client-arguments.ts'
 import { resolveWindowsCommand } from '../exec/windows-command.ts'
 import { isTerraformOrTofuBinary } from './client-binary.ts'
 import type { ParsedInitCommand } from './init-command.ts'
@@ -43,10 +44,7 @@ export async function findWrapperIncompatibility(init: ParsedInitCommand, probe:
  * Clients expand variables in `plugin_cache_dir`, and print the path if they cannot open it. That shows the environment
  * behind any wrapper. They do not print it if the wrapper sets a plugin cache or another CLI configuration.
  */
-async function receivesSettings(
-  { argv: [program = '', first = ''] }: ParsedInitCommand,
-  probe: Probe,
-): Promise<boolean> {
+async function receivesSettings({ argv: [program = '', ...given] }: ParsedInitCommand, probe: Probe): Promise<boolean> {
   const config = `${probe.env.TF_CLI_CONFIG_FILE}.probe`
   const env: NodeJS.ProcessEnv = {
     ...withoutTerragruntPluginCache(probe.env),
@@ -57,7 +55,8 @@ async function receivesSettings(
   const formatPath = (expand: (name: string) => string) => `/dev/null/${PROBED_VARIABLES.map(expand).join('|')}|`
   await writeFile(config, `plugin_cache_dir = "${formatPath((name) => `$${name}`)}"\n`)
   // A version manager may choose the client by that directory.
-  const args = [...(first.startsWith('-chdir=') ? [first] : []), 'version']
+  const { chdir } = splitClientArguments(given)
+  const args = chdir ? [`-chdir=${chdir}`, 'version'] : ['version']
   const options = { env, signal: probe.runner.interrupted, timeout: PROBE_LIMIT_MS }
   const output = await new Promise<string>((resolve) => {
     execFile(program, args, options, (_, stdout, stderr) => resolve(stdout + stderr)).stdin?.end()

@@ -8,8 +8,10 @@ export const REVALIDATE_GIT_REFS_HEADER = 'terramirror-revalidate'
 const HASH = '?'.repeat(27)
 /** The bare repositories of Terragrunt's content store. The directories above it are often symbolic links. */
 export const TERRAGRUNT_STORE_GLOB = `store/git/${'?'.repeat(16)}/`
-/** The temporary bare clone that Terragrunt tries if a fetch into that store fails. */
+/** The temporary bare repositories of that store. */
 export const TERRAGRUNT_CLONE_GLOB = 'terragrunt-cas-*'
+/** The one among them that Terragrunt clones or fetches into if a fetch into the store fails. */
+export const TERRAGRUNT_FALLBACK_GLOB = 'terragrunt-cas-fallback-*'
 /** Where clients and Terragrunt put modules, as patterns for git's `includeIf`. */
 export const MODULE_INSTALL_DIRECTORY_GLOBS = [
   '.terraform/',
