@@ -7,6 +7,7 @@ import {
   INSTALLED_MODULE_CHECKOUT_GLOBS,
   MODULE_INSTALL_DIRECTORY_GLOBS,
   TERRAGRUNT_CLONE_GLOB,
+  TERRAGRUNT_FALLBACK_GLOB,
   TERRAGRUNT_STORE_GLOB,
 } from '../../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../../terraform/protocol/git-version.ts'
@@ -62,10 +63,12 @@ export async function writeGitRemoteHelperRules(
       `alias.remote-${HELPER_NAME}`,
       `!run() { eval "$(NODE_OPTIONS= ${program} $PPID "$@" </dev/null)"; }; run`,
     ),
+    // The store and its fallback fetch by URL, without the remote `origin`.
     formatGitSetting(includeKey(TERRAGRUNT_STORE_GLOB), gitStoreFile),
+    formatGitSetting(includeKey(TERRAGRUNT_FALLBACK_GLOB), gitStoreFile),
     await writeTerragruntStoreRules(session),
   ]
-  // The store fetches by URL. The helper hands protocols other than http and ssh back to git, which would loop.
+  // The helper hands protocols other than http and ssh back to git, which would loop.
   const storeRules = routes
     .filter(({ prefix }) => /^(?:https?:|ssh:|[^/]*@)/.test(prefix))
     .map(({ prefix }) => formatGitSetting(`url.${HELPER_NAME}::${prefix}.insteadOf`, prefix))

@@ -43,15 +43,25 @@ process.stdin.pipe(socket).pipe(process.stdout)`
 
 const { env } = process
 const [, , settingsFile = '', aliasPid = '', remote = '', given = ''] = process.argv
-// Git applies only one `insteadOf` rule. In Terragrunt's store that was ours, so the user's are still to be applied.
-const url =
-  remote === 'origin'
-    ? given
-    : readGitOutput(['--git-dir=/dev/null', 'ls-remote', '--get-url', '--', given], env).trimEnd()
 const user = parseGitConfigList(readGitOutput(['config', '--list', '--null'], env))
 const values = new Map(user)
+const url = findUrl()
 
 process.stdout.write(((await connectToForwarder()) ?? connectToHost()).join('\n'))
+
+/**
+ * The URL after the user's `insteadOf` rules. Git applies only one rule, and in the bare repositories of Terragrunt's
+ * store, that may have been ours.
+ */
+function findUrl(): string {
+  if (remote !== 'origin') return applyUserRules(given)
+  const isBare = values.get('core.bare') === 'true'
+  return isBare ? applyUserRules(values.get('remote.origin.url') ?? given) : given
+}
+
+function applyUserRules(original: string): string {
+  return readGitOutput(['--git-dir=/dev/null', 'ls-remote', '--get-url', '--', original], env).trimEnd()
+}
 
 async function connectToForwarder(): Promise<string[] | undefined> {
   // Another user cannot read the settings.

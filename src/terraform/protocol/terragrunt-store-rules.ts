@@ -1,5 +1,7 @@
+import { TERRAGRUNT_FALLBACK_GLOB } from './git-rules.ts'
+
 /*
- * Terragrunt 1.1 resolves a branch or tag with `ls-remote`, in a directory that our git rules do not cover. If the git
+ * Terragrunt resolves a branch or tag with `ls-remote`, in a directory that our git rules do not cover. If the git
  * host is unreachable, it looks the name up in its content store, and fetches `refs/*` only if the name is missing. A
  * stored ref would therefore never move again.
  *
@@ -36,7 +38,7 @@ export const TERRAGRUNT_STORE_GIT_FILES: Readonly<Record<string, string>> = {
 `,
   [TERRAGRUNT_STORE_MAIN_FILE]: `[includeIf "gitdir:**/store/git/${'[0-9a-f]'.repeat(16)}/repo"]
 	path = terragrunt-store
-[includeIf "gitdir:**/terragrunt-cas-fallback-*"]
+[includeIf "gitdir:**/${TERRAGRUNT_FALLBACK_GLOB}"]
 	path = terragrunt-clone
 `,
 }
