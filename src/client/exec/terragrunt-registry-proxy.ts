@@ -11,6 +11,7 @@ import { getKeyExchangeOptions } from '../../base/tls/key-exchange.ts'
 import { createSelfSignedCertificate } from '../../base/tls/server-certificate.ts'
 import { parseCliConfig } from '../../terraform/hcl/cli-config/cli-config.ts'
 import { formatHcl1 } from '../../terraform/hcl/cli-config/hcl1-format.ts'
+import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { fetchBufferedForCli } from '../http-request.ts'
 import { rememberTerragruntModuleDownload } from '../prepare/terragrunt-module.ts'
@@ -18,6 +19,7 @@ import { formatTfTokenVariableName, readTfTokenVariables } from '../registry-tok
 import { isSameSecret } from './forwarder.ts'
 import { TFR_PROXY_TOKEN_PREFIX } from './registry-fallback.ts'
 import type { ExecSession } from './session.ts'
+import type { TerragruntClientFinder } from './terragrunt-client.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 const ADDRESS = '127.0.0.1'
@@ -29,6 +31,7 @@ const SYSTEM_DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 interface Target {
   /** The registry that `tfr:///` means without `exec`. */
   readonly registry: Hostname
+  readonly clients: TerragruntClientFinder
   readonly session: ExecSession
   /** What Terragrunt would get without this server. */
   readonly env: NodeJS.ProcessEnv
@@ -95,13 +98,24 @@ async function respond(
   outgoing.writeHead(204, { 'x-terraform-get': link }).end()
 }
 
-/** The token that Terragrunt would send to the registry. It ignores the port, and the files of OpenTofu. */
-async function findUserToken({ registry, env }: Target): Promise<string | undefined> {
+/** The user's token for the registry, in Terragrunt's order of precedence. Terragrunt ignores the port. */
+async function findUserToken(target: Target): Promise<string | undefined> {
+  const { registry, env } = target
   const host = registry.replace(/:\d+$/, '') as Hostname
-  const configuration = await readUserCliConfiguration('terraform', env, () => undefined)
-  const { credentials } = parseCliConfig(formatHcl1(configuration), 'terraform')
-  const configured = credentials.findLast(({ label }) => label.toLowerCase() === host)?.token
-  return readTfTokenVariables(env).get(host) ?? configured ?? env.TG_TF_REGISTRY_TOKEN
+  return readTfTokenVariables(env).get(host) ?? (await findConfiguredToken(host, target)) ?? env.TG_TF_REGISTRY_TOKEN
+}
+
+/** The token in the files of either client. If they disagree, the files that Terragrunt reads win. */
+async function findConfiguredToken(host: Hostname, { clients, session, env }: Target): Promise<string | undefined> {
+  const readToken = async (client: TerraformOrTofu) => {
+    const configuration = await readUserCliConfiguration(client, session.restoreEnvironment(env), () => undefined)
+    const { credentials } = parseCliConfig(formatHcl1(configuration), client)
+    return credentials.findLast(({ label }) => label.toLowerCase() === host)?.token
+  }
+  const tokens = { terraform: await readToken('terraform'), tofu: await readToken('tofu') }
+  if (tokens.tofu === undefined) return tokens.terraform
+  if (tokens.terraform === undefined || tokens.terraform === tokens.tofu) return tokens.tofu
+  return tokens[await clients.findForCredentials()]
 }
 
 /**

@@ -1,7 +1,9 @@
+import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { globSync } from 'node:fs'
 import { chmod, readFile } from 'node:fs/promises'
 import { delimiter, dirname, join } from 'node:path'
+import semver from 'semver'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findPrograms } from '../../clients.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
@@ -23,9 +25,19 @@ const LIVE = {
   'live/a/terragrunt.hcl': `include {\n  path = find_in_parent_folders("root.hcl")\n}\n${unit('tfr:///acme/net/aws//inner?version=1.0.0')}`,
 }
 
+const [terragrunt] = findPrograms('terragrunt')
+
+/** The build of conda-forge prints `latest`, so only its package has the version. */
+function findTerragruntVersion(program: string): string {
+  const printed = execFileSync(program, ['--version'], { encoding: 'utf8' })
+  const packages = globSync('terragrunt-*.json', { cwd: join(program, '../../conda-meta') })
+  return semver.coerce(`${printed} ${packages}`)?.version ?? expect.unreachable(`no version in ${printed}`)
+}
+
 describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))('tfr:// sources under exec', () => {
   let world: ExecComparisonFixture
   let laptop: TestLaptop
+  let installedVersion: string
 
   beforeAll(async () => {
     const config = {
@@ -58,6 +70,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     laptop = await world.addUser()
     const programs = ['terragrunt', 'tofu', 'terraform'].map((name) => dirname(findPrograms(name)[0] ?? ''))
     Object.assign(laptop.env, { PATH: [...programs, laptop.env.PATH].join(delimiter), TG_NON_INTERACTIVE: 'true' })
+    installedVersion = findTerragruntVersion(terragrunt ?? '')
   })
   afterAll(async () => {
     await laptop?.[Symbol.asyncDispose]()
@@ -76,19 +89,24 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     return { ...run, texts: Object.values(run.observed) }
   }
 
+  /** The variables for a Terragrunt that prints this version. */
+  async function reportVersion(version: string) {
+    const script = `#!/bin/sh\n[ "$1" = --version ] || exec '${terragrunt}' "$@"\necho 'terragrunt version ${version}'\n`
+    const directory = await laptop.project({ terragrunt: script })
+    await chmod(join(directory, 'terragrunt'), 0o755)
+    return { PATH: `${directory}${delimiter}${laptop.env.PATH}` }
+  }
+
+  function expectModuleThroughMirror(run: Awaited<ReturnType<typeof compare>>, registry: string): void {
+    expect(run).toMatchObject({ code: 0, directConnections: 0, texts: expect.arrayContaining([`# ${registry}`]) })
+    expect(run.summary).toMatch(/^(?:1 cache hit, 0 downloads|0 cache hits, 1 download) through \S+$/)
+  }
+
   test.each<[string, string, readonly string[], Record<string, string>]>([
     ['OpenTofu, which Terragrunt prefers', TOFU, INIT, PLAIN],
     ['--tf-path', TERRAFORM, ['terragrunt', 'run', '--tf-path', 'terraform', '--', 'init'], PLAIN],
     ['a TG_TF_PATH that the command sets', TERRAFORM, ['sh', '-c', 'TG_TF_PATH=terraform terragrunt init'], PLAIN],
     ['an included terraform_binary', TERRAFORM, [...INIT, '--working-dir=live/a'], LIVE],
-    ['run --all, which ignores terraform_binary', TOFU, RUN_ALL, LIVE],
-    [
-      'run --all with a plugin cache, which ignores the client',
-      TERRAFORM,
-      ['env', 'TF_PLUGIN_CACHE_DIR=/tmp', ...RUN_ALL],
-      PLAIN,
-    ],
-    ['TG_FILTER, which ignores terraform_binary', TOFU, ['env', 'TG_FILTER=./live/a', ...INIT], LIVE],
     [
       'a --feature that sets terraform_binary',
       TERRAFORM,
@@ -104,14 +122,49 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
       { ...PLAIN, 'bin/terraform': '#!/bin/sh\nexec tofu "$@"\n' },
     ],
     ['a nested exec', TOFU, [...PROGRAM, 'exec', '--', 'env', ...INIT], PLAIN],
+  ])('a tfr:/// module comes through the mirror from the default registry of %s', async (_, registry, command, files) =>
+    expectModuleThroughMirror(await compare(command, files), registry),
+  )
+
+  test.each([
+    {
+      name: 'run --all with terraform_binary',
+      command: RUN_ALL,
+      files: LIVE,
+      since: '1.2.3',
+      before: TOFU,
+      after: TERRAFORM,
+    },
+    {
+      name: 'TG_FILTER with terraform_binary',
+      command: ['env', 'TG_FILTER=./live/a', ...INIT],
+      files: LIVE,
+      since: '1.2.3',
+      before: TOFU,
+      after: TERRAFORM,
+    },
+    {
+      name: 'run --all with a plugin cache',
+      command: ['env', 'TF_PLUGIN_CACHE_DIR=/tmp', ...RUN_ALL],
+      files: PLAIN,
+      since: '1.2.0',
+      before: TERRAFORM,
+      after: TOFU,
+    },
   ])(
-    'a tfr:/// module comes through the mirror from the default registry of %s',
-    async (_, registry, command, files) => {
-      const run = await compare(command, files)
-      expect(run).toMatchObject({ code: 0, directConnections: 0, texts: expect.arrayContaining([`# ${registry}`]) })
-      expect(run.summary).toMatch(/^(?:1 cache hit, 0 downloads|0 cache hits, 1 download) through \S+$/)
+    'a tfr:/// module comes from the registry that this version of Terragrunt uses for $name',
+    async ({ command, files, since, before, after }) => {
+      const run = await compare(command, files, await reportVersion(installedVersion))
+      expectModuleThroughMirror(run, semver.gte(installedVersion, since) ? after : before)
     },
   )
+
+  test('tfr:/// sources bypass the mirror and are reported if an unknown version decides their registry', async () => {
+    expect(await compare(RUN_ALL, LIVE, await reportVersion('latest'))).toMatchObject({
+      code: 0,
+      summary: expect.stringContaining('tfr:/// (exec cannot tell which client'),
+    })
+  })
 
   test('tfr:/// modules appear in --record, and the policy applies to them', async () => {
     const cwd = await laptop.project(PLAIN)
@@ -139,6 +192,18 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
         `${REGISTRY_HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`,
       ),
     })
+  })
+
+  test.each([
+    ['v1.2.4', '.tofurc', '.terraformrc'],
+    ['v1.0.6', '.terraformrc', '.tofurc'],
+  ])('with Terragrunt %s and OpenTofu, the token in %s wins over that in %s', async (version, used, ignored) => {
+    const block = (token: string) => `credentials "${REGISTRY_HOST}" {\n  token = "${token}"\n}\n`
+    const HOME = await laptop.project({ [used]: block(TOKEN), [ignored]: block('expired') })
+    const cwd = await laptop.project({ 'terragrunt.hcl': unit('tfr:///acme/local/aws?version=1.0.0') })
+    const env = { ...OWN_REGISTRY, ...(await reportVersion(version)), HOME }
+    const { code, stderr } = await laptop.exec(['env', ...INIT], { cwd, env })
+    expect(code, stderr).toBe(0)
   })
 
   test("the built-in mirror fetches a private tfr:/// module with the user's token", async () => {

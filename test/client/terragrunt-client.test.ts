@@ -1,0 +1,69 @@
+import { mkdtemp, readFile, writeFile } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import type { ExecSession } from '../../src/client/exec/session.ts'
+import { TerragruntClientFinder } from '../../src/client/exec/terragrunt-client.ts'
+import type { TerragruntUnit } from '../../src/client/exec/terragrunt-units.ts'
+
+const unit = (clients: string[], usesDefaultRegistry = true) => ({ clients, usesDefaultRegistry }) as TerragruntUnit
+const [PLAIN, TERRAFORM, UNKNOWN] = [unit([]), unit(['terraform']), unit(['terraform', 'tofu'])]
+const CACHE = { TF_PLUGIN_CACHE_DIR: '/cache' }
+
+/** OpenTofu is installed. `countCalls` says how often Terragrunt was asked for its version. */
+async function createFinder(version: string, args: string, units: TerragruntUnit[], env: NodeJS.ProcessEnv = {}) {
+  const PATH = resolve(await mkdtemp('bin-'))
+  const script = `#!/bin/sh\necho >> "$PATH/calls"\necho 'terragrunt version ${version}'\n`
+  for (const [name, text] of Object.entries({ terragrunt: script, tofu: '', calls: '' }))
+    await writeFile(join(PATH, name), text, { mode: 0o755 })
+  const session = { restoreEnvironment: (given) => given } as ExecSession
+  const invocation = { program: 'terragrunt', args: args.split(' '), session, env: { ...env, PATH } }
+  const countCalls = async () => (await readFile(join(PATH, 'calls'))).length
+  return { finder: new TerragruntClientFinder(invocation, units), countCalls }
+}
+
+describe('the registry of tfr:///', () => {
+  const VERSIONS = ['v0.99.1', 'v1.1.4', 'v1.1.5', 'v1.2.0-rc1', 'v1.2.2', 'v1.2.3', 'v1.3.0-rc1', '1.10.0', 'latest']
+
+  // One word for each of the versions. A question mark is a reported bypass.
+  test.each<[string, TerragruntUnit[], NodeJS.ProcessEnv, string]>([
+    ['run --all', [TERRAFORM], {}, 'tofu tofu tofu tofu tofu tf tf tf ?'],
+    ['run --all', [PLAIN], CACHE, 'tf tf tf tf tofu tofu tofu tofu ?'],
+    ['run --all --no-auto-provider-cache-dir', [PLAIN], {}, 'tf tf tf tf tofu tofu tofu tofu ?'],
+    ['run --all --tf-path terraform', [PLAIN], CACHE, 'tf tf tf tf tofu tf tf tf ?'],
+    ['run --all --provider-cache', [PLAIN], CACHE, 'tf tf tofu tofu tofu tofu tofu tofu ?'],
+    ['run --all', [PLAIN, TERRAFORM], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
+    ['run --all', [UNKNOWN], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
+    ['run --all --source tfr:///a/b/c', [PLAIN, unit(['terraform'], false)], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
+  ])('follows the version of Terragrunt for %s with %j and %j', async (args, units, env, expected) => {
+    const found: string[] = []
+    for (const version of VERSIONS) {
+      const { finder } = await createFinder(version, args, units, env)
+      found.push((await finder.findForRegistry())?.replace('terraform', 'tf') ?? '?')
+    }
+    expect(found.join(' ')).toBe(expected)
+  })
+
+  test.each<[string, TerragruntUnit[], NodeJS.ProcessEnv, string | undefined]>([
+    ['init', [TERRAFORM], CACHE, 'terraform'],
+    ['init', [UNKNOWN], {}, undefined],
+    ['run --all', [], {}, 'tofu'],
+    ['run --all', [PLAIN, unit(['tofu']), unit(['terraform'], false)], {}, 'tofu'],
+    ['run --all --tf-path terraform', [PLAIN, UNKNOWN], {}, 'terraform'],
+    ['run --all --tf-path terraform --provider-cache', [PLAIN], CACHE, 'terraform'],
+    ['run --all --config other.hcl', [PLAIN], {}, undefined],
+  ])('needs no version where all versions agree, as for %s with %j and %j', async (args, units, env, expected) => {
+    const { finder, countCalls } = await createFinder('latest', args, units, env)
+    expect([await finder.findForRegistry(), await countCalls()]).toEqual([expected, 0])
+  })
+})
+
+test.each([
+  ['v1.1.3', PLAIN, 'terraform', 1],
+  ['v1.1.4', PLAIN, 'tofu', 1],
+  ['latest', PLAIN, 'tofu', 1],
+  ['v1.2.4', TERRAFORM, 'terraform', 0],
+])('the token for Terragrunt %s and %j comes from the files of %s', async (version, unit, expected, calls) => {
+  const { finder, countCalls } = await createFinder(version, 'init', [unit])
+  await finder.findForCredentials()
+  expect([await finder.findForCredentials(), await countCalls()]).toEqual([expected, calls])
+})
