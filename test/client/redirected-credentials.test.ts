@@ -8,6 +8,7 @@ import { GIT_FORWARDER_SECRET_HEADER } from '../../src/client/exec/git-configura
 import { probeForwarderGitUrl } from '../../src/client/exec/git-routing.ts'
 import { ExecDirectRegistryFallback } from '../../src/client/exec/registry-fallback.ts'
 import type { ExecSession } from '../../src/client/exec/session.ts'
+import { TerragruntClientFinder } from '../../src/client/exec/terragrunt-client.ts'
 import { startTerragruntRegistryProxy } from '../../src/client/exec/terragrunt-registry-proxy.ts'
 import { ExecTrafficRecorder } from '../../src/client/exec/traffic-recorder.ts'
 import { fetchFollowingRedirectsForCli } from '../../src/client/http-request.ts'
@@ -115,10 +116,11 @@ async function requestAsTerragrunt({ origin }: RedirectingSite): Promise<unknown
   const directory = opened.use(await createTempDirectory()).path
   const caFile = join(directory, 'ca.pem')
   await writeFile(caFile, caPem)
-  const session = { directory, settings: { url: `${origin}/` } } as ExecSession
+  const session = { directory, settings: { url: `${origin}/` }, restoreEnvironment: (env) => env } as ExecSession
   const env = { HOME: directory, SSL_CERT_FILE: caFile, TG_TF_REGISTRY_TOKEN: SECRET }
+  const clients = new TerragruntClientFinder({ program: 'terragrunt', args: [], session, env }, [])
   const variables = await startTerragruntRegistryProxy(
-    { registry: 'registry.test.example' as Hostname, session, env },
+    { registry: 'registry.test.example' as Hostname, clients, session, env },
     opened,
   )
   const url = new URL(`https://${variables.TG_TF_DEFAULT_REGISTRY_HOST}/v1/modules/acme/net/aws/versions`)

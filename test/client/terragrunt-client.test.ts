@@ -5,7 +5,8 @@ import type { ExecSession } from '../../src/client/exec/session.ts'
 import { TerragruntClientFinder } from '../../src/client/exec/terragrunt-client.ts'
 import type { TerragruntUnit } from '../../src/client/exec/terragrunt-units.ts'
 
-const unit = (clients: string[], usesDefaultRegistry = true) => ({ clients, usesDefaultRegistry }) as TerragruntUnit
+const unit = (clients: TerragruntUnit['clients'], usesDefaultRegistry = true) =>
+  ({ clients, usesDefaultRegistry }) as TerragruntUnit
 const [PLAIN, TERRAFORM, UNKNOWN] = [unit([]), unit(['terraform']), unit(['terraform', 'tofu'])]
 const CACHE = { TF_PLUGIN_CACHE_DIR: '/cache' }
 

@@ -9,7 +9,7 @@ export interface ClientArguments {
   readonly others: readonly string[]
 }
 
-/** Splits the arguments of Terraform or OpenTofu. A client that does not know a spelling of `-chdir` fails by itself. */
+/** Splits the arguments of Terraform or OpenTofu. A client that lacks a spelling of `-chdir` fails by itself. */
 export function splitClientArguments(args: readonly string[]): ClientArguments {
   const remaining = [...args]
   const globalOptions: string[] = []
