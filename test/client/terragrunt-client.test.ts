@@ -3,10 +3,12 @@ import { join, resolve } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import type { ExecSession } from '../../src/client/exec/session.ts'
 import { TerragruntClientFinder } from '../../src/client/exec/terragrunt-client.ts'
-import type { TerragruntUnit } from '../../src/client/exec/terragrunt-units.ts'
+import { readTerragruntUnits, type TerragruntUnit } from '../../src/client/exec/terragrunt-units.ts'
+import type { TerraformOrTofu } from '../../src/terraform/protocol/client-configuration.ts'
+import { tempDirectoryWithFiles } from '../server/in-house/in-house-fixture.ts'
 
-const unit = (clients: TerragruntUnit['clients'], usesDefaultRegistry = true) =>
-  ({ clients, usesDefaultRegistry }) as TerragruntUnit
+const unit = (clients: readonly TerraformOrTofu[], usesDefaultRegistry = true) =>
+  ({ clientsByUnit: [clients] as TerragruntUnit['clientsByUnit'], usesDefaultRegistry }) as TerragruntUnit
 const [PLAIN, TERRAFORM, UNKNOWN] = [unit([]), unit(['terraform']), unit(['terraform', 'tofu'])]
 const CACHE = { TF_PLUGIN_CACHE_DIR: '/cache' }
 
@@ -55,6 +57,23 @@ describe('the registry of tfr:///', () => {
   ])('needs no version where all versions agree, as for %s with %j and %j', async (args, units, env, expected) => {
     const { finder, countCalls } = await createFinder('latest', args, units, env)
     expect([await finder.findForRegistry(), await countCalls()]).toEqual([expected, 0])
+  })
+
+  const TFR = 'terraform {\n  source = "tfr:///a/b/c?version=1.0.0"\n}\n'
+  const BINARY = 'terraform_binary = "terraform"\n'
+
+  test.each([
+    ['agree', TFR + BINARY, TFR + BINARY, 'terraform'],
+    ['differ', TFR + BINARY, TFR, undefined],
+    ['differ, but only one has such a source', BINARY, TFR, 'tofu'],
+    ['agree, and have no such source that can be read', BINARY, BINARY, 'terraform'],
+  ])("follows each of a stack's units, if they %s", async (_, first, second, expected) => {
+    const block = (name: string) => `unit "${name}" {\n  source = "../${name}"\n  path = "${name}"\n}\n`
+    const stack = { 'live/terragrunt.stack.hcl': block('a') + block('b') }
+    const directory = await tempDirectoryWithFiles({ ...stack, 'a/terragrunt.hcl': first, 'b/terragrunt.hcl': second })
+    const units = await readTerragruntUnits(join(directory, 'live'), { isRecursive: true, env: {} })
+    const { finder } = await createFinder('v1.2.4', 'stack run init', units)
+    expect(await finder.findForRegistry()).toBe(expected)
   })
 })
 

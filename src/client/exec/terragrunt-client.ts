@@ -80,8 +80,8 @@ export class TerragruntClientFinder {
     const hasSourceOption = Boolean(findTerragruntOption(this.#invocation, 'source'))
     const known = hasSourceOption ? [] : this.#units.filter(({ usesDefaultRegistry }) => usesDefaultRegistry)
     const units = known.length > 0 ? known : this.#units
-    if (units.length === 0) return await this.#findClient([])
-    const settings = new Map(units.map(({ clients }) => [clients.join(), clients]))
+    const settings = new Map(units.flatMap((unit) => unit.clientsByUnit).map((clients) => [clients.join(), clients]))
+    if (settings.size === 0) return await this.#findClient([])
     const [first, ...others] = await Promise.all(Array.from(settings.values(), (each) => this.#findClient(each)))
     return others.every((client) => client === first) ? first : undefined
   }

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
-import { basename, dirname, join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { getTerraformFileKind } from '../../terraform/hcl/file-names.ts'
 import {
@@ -23,8 +23,8 @@ export interface TerragruntUnit {
   readonly directory: string
   /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
   readonly calls: readonly (Pick<RemoteModuleCall, 'source' | 'version'> & { readonly location: string })[]
-  /** By `terraform_binary`. Empty without that setting, and both if its value is unknown. */
-  readonly clients: readonly TerraformOrTofu[]
+  /** `InitRequirements.unitClients` of each unit that has a `tfr:///` source, or else of all units. */
+  readonly clientsByUnit: readonly (readonly TerraformOrTofu[])[]
   /** It has a `tfr:///` source. */
   readonly usesDefaultRegistry: boolean
   /** The hosts of its `tfr://HOST/` sources. */
@@ -45,8 +45,6 @@ export async function readTerragruntUnits(
   const tree = new SourceTree({
     list: async (path) => (await list(path))?.map(({ name }) => name).filter(isTerragruntFile),
     read(path) {
-      // The lock file of a stack's unit would add its client to `clients`.
-      if (getTerraformFileKind(basename(path)) === 'lock') return undefined
       const text = tryOrUndefined(() => readSmallRegularFile(join(directory, path)))
       readsDefaultRegistry ||= /get_env\(\s*"TG_TF_DEFAULT_REGISTRY_HOST/.test(text ?? '')
       return text
@@ -64,13 +62,16 @@ export async function readTerragruntUnits(
     if (!entries.some(({ name }) => isTerragruntFile(name))) continue
     const scan = createRequirementScan({ client: 'tofu', defaultOrigin: TFR_PLACEHOLDER_HOST })
     await scanRootRequirements({ tree, path }, scan).catch(() => undefined)
+    const runs = listRuns(scan.requirements)
+    const users = runs.filter(callsDefaultRegistry)
+    const deciding = users.length > 0 ? users : runs.filter(({ unitClients }) => unitClients !== undefined)
     units.push({
-      clients: [...scan.requirements.clients],
-      usesDefaultRegistry: callsDefaultRegistry(scan.requirements),
+      clientsByUnit: deciding.map(({ unitClients = [] }) => unitClients),
+      usesDefaultRegistry: users.length > 0,
       hosts: scan.requirements.problems.flatMap(({ directHost }) => directHost ?? []),
       readsDefaultRegistry,
       directory: join(directory, path),
-      calls: listCalls(scan.requirements, directory),
+      calls: runs.flatMap((run) => listCalls(run, directory)),
       hasModuleFiles: entries.some(({ name }) => getTerraformFileKind(name) === 'module'),
     })
   }
@@ -81,19 +82,20 @@ function isTerragruntFile(name: string): boolean {
   return getTerraformFileKind(name)?.startsWith('terragrunt') ?? false
 }
 
-function callsDefaultRegistry({ calls, separate }: InitRequirements): boolean {
-  return (
-    calls.some(({ source }) => source.startsWith(`${TFR_PLACEHOLDER_HOST}/`)) || separate.some(callsDefaultRegistry)
-  )
+function listRuns(requirements: InitRequirements): InitRequirements[] {
+  return [requirements, ...requirements.separate.flatMap(listRuns)]
 }
 
-function listCalls({ calls, separate }: InitRequirements, directory: string): TerragruntUnit['calls'] {
-  const own = calls.map(({ source, version, file, line }) => ({
+function callsDefaultRegistry({ calls }: InitRequirements): boolean {
+  return calls.some(({ source }) => source.startsWith(`${TFR_PLACEHOLDER_HOST}/`))
+}
+
+function listCalls({ calls }: InitRequirements, directory: string): TerragruntUnit['calls'] {
+  return calls.map(({ source, version, file, line }) => ({
     source,
     version,
     location: `${join(directory, file)}:${line}`,
   }))
-  return [...own, ...separate.flatMap((requirements) => listCalls(requirements, directory))]
 }
 
 function findWorkTree(directory: string): string | undefined {

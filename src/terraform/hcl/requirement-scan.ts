@@ -80,6 +80,8 @@ export class InitRequirements {
   readonly calls: RemoteModuleCall[] = []
   /** A lock file was scanned without its module, so any of its entries may be required. */
   isLockFileOnly?: boolean
+  /** What a Terragrunt unit's `terraform_binary` names: nothing without that setting, and both if it is unknown. */
+  unitClients?: readonly TerraformOrTofu[]
   /** Other runs of `init`, which choose their own provider versions. They share the fields below with this run. */
   readonly separate: InitRequirements[] = []
   readonly problems: (RequirementScanProblem & RequirementLocation)[] = []

@@ -1,5 +1,6 @@
 import { posix } from 'node:path'
 import { joinPosixPath } from '../../../base/posix-path.ts'
+import type { TerraformOrTofu } from '../../protocol/client-configuration.ts'
 import { DEFAULT_REGISTRIES, findClientByDefaultRegistry } from '../../protocol/default-registry.ts'
 import { getTerraformFileKind, type TerraformFileKind } from '../file-names.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
@@ -73,13 +74,8 @@ export async function scanTerragruntUnit(
     const reason = `${name} can replace the source of this unit, and is not applied`
     scan.requirements.problems.push({ ...at(own, 1), kind: 'unknown', reason })
   }
-  const binary =
-    given('TG_TF_PATH') ||
-    given('TERRAGRUNT_TFPATH') ||
-    tryEvaluateHcl(() => findTerragruntArgumentOrBlock(layers, 'terraform_binary'))
-  if (binary instanceof HclNotConstantError) scan.requirements.clients.add('terraform').add('tofu')
-  else if (typeof binary === 'string')
-    scan.requirements.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
+  scan.requirements.unitClients = listConfiguredClients(layers, given('TG_TF_PATH') || given('TERRAGRUNT_TFPATH'))
+  for (const client of scan.requirements.unitClients) scan.requirements.clients.add(client)
   reportHooksThatMayEditConfig(unit, layers, scan)
   for (const { body } of getBlocksOfType(own.body, 'terraform'))
     noteSourceUpdatedWithCas(unit, own, body, scan, generated)
@@ -112,6 +108,14 @@ export async function scanTerragruntUnit(
   }
   // From now on, `follow` can only get a remote module.
   isFetched = true
+}
+
+/** As `InitRequirements.unitClients`. A path from the environment wins. */
+function listConfiguredClients(layers: readonly TerragruntConfigLayer[], path: string | undefined): TerraformOrTofu[] {
+  const binary = path || tryEvaluateHcl(() => findTerragruntArgumentOrBlock(layers, 'terraform_binary'))
+  if (binary instanceof HclNotConstantError) return ['terraform', 'tofu']
+  if (typeof binary !== 'string') return []
+  return [posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform']
 }
 
 /** The call of the module of a unit. Null if the unit has no source, and undefined if that is unknown. */
