@@ -3,7 +3,11 @@ import { hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { listFirst } from '../base/list-first.ts'
 import { openInHouseDirectory } from '../server/in-house/origin.ts'
-import { findBrokenModuleSymlinks, findInHouseReleaseProblems } from '../server/in-house/release-check.ts'
+import {
+  findBrokenModuleSymlinks,
+  findDivertedCallProblems,
+  findInHouseReleaseProblems,
+} from '../server/in-house/release-check.ts'
 import type { InHouseFileProblem, InHouseModuleRelease } from '../server/in-house/releases.ts'
 import { getModuleSizeLimits } from '../server/startup/origin-upstreams.ts'
 import { DiskTempWorkspaceFactory } from '../server/store/disk/workspaces.ts'
@@ -115,7 +119,8 @@ async function checkModule(name: string, release: InHouseModuleRelease, signal: 
   try {
     await using tree = await release.open(signal)
     const secrets = [...tree.files.keys()].filter(mayHoldSecrets)
-    return { version, problems: findBrokenModuleSymlinks(name, tree), secrets }
+    const problems = [...findBrokenModuleSymlinks(name, tree), ...(await findDivertedCallProblems(name, tree, signal))]
+    return { version, problems, secrets }
   } catch (error) {
     if (!hasErrorCode(error, 'MODULE_INVALID')) throw error
     const remedy = "Replace it with the module's directory, or with a zip or tar.gz of it."

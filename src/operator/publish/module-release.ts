@@ -2,6 +2,7 @@ import { Readable } from 'node:stream'
 import { hasErrorCode } from '../../base/errors.ts'
 import { readFirstChunk } from '../../base/files/first-chunk.ts'
 import { CommandError, cliUsageError } from '../../command-line/command-error.ts'
+import { listDivertedCallErrors } from '../../terraform/hcl/linked-calls.ts'
 import { isTfOrTofuFile, validateModuleCode } from '../../terraform/hcl/module-check.ts'
 import { getSourceTreeParentPath, joinSourceTreePath } from '../../terraform/hcl/source-tree.ts'
 import { resolveModuleTreeLinks } from '../../terraform/module-archive/tree-links.ts'
@@ -72,7 +73,7 @@ async function readRelease(
   const dangling = chosen.filter(
     (each) => each.kind === 'link' && isAbsent(joinSourceTreePath(getSourceTreeParentPath(each.path), each.target)),
   )
-  const { files, errors } = layOut(chosen.filter((each) => !dangling.includes(each)))
+  const { files, errors } = await layOut(chosen.filter((each) => !dangling.includes(each)))
   const absent = [
     ...selection.absent.filter((path) => selection.reasonToLeaveOut(path) === undefined),
     // The target of such a link may be a directory.
@@ -196,7 +197,9 @@ function reportUndecidedFiles(
 }
 
 /** Replaces links with their targets, as the mirror would. */
-function layOut(entries: readonly LocalModuleFileEntry[]): { files: Map<string, FileToPublish>; errors: string[] } {
+async function layOut(
+  entries: readonly LocalModuleFileEntry[],
+): Promise<{ files: Map<string, FileToPublish>; errors: string[] }> {
   const usable = entries.filter((entry) => entry.kind !== 'other')
   const layout =
     usable.length > 0
@@ -212,6 +215,7 @@ function layOut(entries: readonly LocalModuleFileEntry[]): { files: Map<string, 
     ...(layout?.notes ?? []).map(
       (note) => `The module is incomplete: ${note}. Replace the link with a copy, or --exclude it.`,
     ),
+    ...(await listDivertedCallErrors({ files, directoryLinks: layout?.directoryLinks })),
   ]
   return { files, errors }
 }

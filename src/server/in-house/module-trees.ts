@@ -3,6 +3,7 @@ import { createReadStream } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
+import { stripTopFromDirectoryLinks } from '../../terraform/module-archive/directory-links.ts'
 import {
   type FileOrLinkEntry,
   invalidModuleError,
@@ -72,12 +73,12 @@ export function openInHouseModuleDirectory(
   { entries }: InHouseModuleDirectoryContents,
   limits: ModuleSizeLimits,
 ): Promise<ModuleFileTree> {
-  const { files, notes } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
+  const { files, notes, directoryLinks } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
   const readable = [...files].map(([path, file]): [string, ModuleFileTreeEntry] => [
     path,
     { ...file, read: () => createReadStream(file.content) },
   ])
-  return toModule({ files: new Map(readable), notes, [Symbol.asyncDispose]: async () => undefined })
+  return toModule({ files: new Map(readable), notes, directoryLinks, [Symbol.asyncDispose]: async () => undefined })
 }
 
 export const UPLOAD_CUT_OFF =
@@ -133,6 +134,7 @@ async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<Cleaned
     revision: { kind: 'archive', digest: hash.digest('hex') },
     files: new Map(files),
     notes: tree.notes,
+    directoryLinks: tree.directoryLinks && stripTopFromDirectoryLinks(tree.directoryLinks, top),
     changes,
     linksToState: new Set(files.flatMap(([path, file]) => (states.has(file) ? path : []))),
     [Symbol.asyncDispose]: () => tree[Symbol.asyncDispose](),

@@ -10,6 +10,7 @@ import { toStorageError } from '../../base/files/storage-error.ts'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
 import { decodeText } from '../../base/files/text-file.ts'
 import { listFirst } from '../../base/list-first.ts'
+import { listDivertedCallErrors } from '../../terraform/hcl/linked-calls.ts'
 import { validateModuleCode } from '../../terraform/hcl/module-check.ts'
 import { mayHoldSecrets } from '../../terraform/module-archive/local-secrets.ts'
 import { formatItemAddress, type ItemSelector, type ItemVersion } from '../../terraform/protocol/item-address.ts'
@@ -171,7 +172,8 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   assertAcceptable(findBrokenModuleSymlinks('the module', tree))
   const findings = await validateModuleCode(tree.files, { signal })
   const secrets = upload.areFilesChosen ? [] : describeLocalSecrets(tree)
-  const overridden = assertUsableUnlessForced([...secrets, ...findings.errors], upload)
+  const diverted = await listDivertedCallErrors(tree, signal)
+  const overridden = assertUsableUnlessForced([...secrets, ...diverted, ...findings.errors], upload)
   const warnings = [...overridden, ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(toTarFiles(tree)), createGzip(), createWriteStream(archive), { signal })

@@ -1,4 +1,5 @@
 import { hasErrorCode } from '../../base/errors.ts'
+import { DIVERTED_CALL_REMEDY, describeDivertedCall } from '../../terraform/hcl/linked-calls.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { PublicSigningKey } from '../../terraform/protocol/unverified-release.ts'
 import { verifyOpenPgpSignature } from '../../terraform/verify/signature.ts'
@@ -60,6 +61,19 @@ export async function findInHouseSignatureProblem(
     if (!hasErrorCode(error, 'SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
     return error.fields.reason
   }
+}
+
+/** Finds a call in a linked directory for which the mirror rejects the module. */
+export async function findDivertedCallProblems(
+  path: string,
+  tree: ModuleFileTree,
+  signal: AbortSignal,
+): Promise<InHouseFileProblem[]> {
+  const description = await describeDivertedCall(tree, { signal })
+  if (description === undefined) return []
+  return [
+    { path, level: 'rejected', text: `cannot be served as an archive: ${description}`, remedy: DIVERTED_CALL_REMEDY },
+  ]
 }
 
 /** Finds the symbolic links that dangle or point outside the module. */

@@ -1,4 +1,5 @@
 import { isMirrorError } from '../../base/errors.ts'
+import type { DirectoryLinks } from '../../terraform/module-archive/directory-links.ts'
 import type { ModuleFileTreeEntry } from '../../terraform/module-archive/module-tree.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
@@ -136,6 +137,7 @@ export interface GitSubmodule {
 /** The files of a commit by path, with links replaced by their targets. The caller disposes of it. */
 export interface CommitTree extends AsyncDisposable {
   readonly files: ReadonlyMap<string, ModuleFileTreeEntry>
+  readonly directoryLinks: DirectoryLinks
   /** Those that clients fetch, which excludes any with `update = none`. */
   readonly submodules: readonly GitSubmodule[]
 }

@@ -50,6 +50,11 @@ export function isTfOrTofuFile(path: string): boolean {
   return getTerraformFileKind(posix.basename(path)) === 'module'
 }
 
+/** True for a file that makes its directory a module or a symbol library. */
+export function isModuleOrSymbolsFile(path: string): boolean {
+  return isTfOrTofuFile(path) || isSymbolsFile(path)
+}
+
 function isSymbolsFile(path: string): boolean {
   return getTerraformFileKind(posix.basename(path)) === 'symbols'
 }
@@ -64,7 +69,7 @@ export async function validateModuleCode(
   options: ModuleCodeValidationOptions,
 ): Promise<ModuleCodeValidationResult> {
   const { signal, leftOut = [] } = options
-  const texts = await readTexts(files)
+  const texts = await readModuleTexts(files)
   const moduleFiles = [...texts.keys()].filter(isTfOrTofuFile)
   const isLibrary = listEntryDirectories(moduleFiles).length === 0
   const ownFiles = isLibrary ? [...texts.keys()].filter(isSymbolsFile) : moduleFiles
@@ -135,11 +140,11 @@ function listEntryDirectories(files: readonly string[]): string[] {
 }
 
 /** The text of a file that is too large is undefined. */
-async function readTexts(files: ModulePackageFiles): Promise<Map<string, string | undefined>> {
+export async function readModuleTexts(files: ModulePackageFiles): Promise<Map<string, string | undefined>> {
   const texts = new Map<string, string | undefined>()
   let total = 0
   for (const [path, file] of files) {
-    if (!isTfOrTofuFile(path) && !isSymbolsFile(path)) continue
+    if (!isModuleOrSymbolsFile(path)) continue
     const fits = file.size <= MAX_HCL_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
     total += fits ? file.size : 0
     texts.set(path, fits ? decode(await buffer(file.read())) : undefined)

@@ -229,21 +229,22 @@ export async function followModuleCall(
 ): Promise<void> {
   const { requirements } = scan
   const { tree } = from
-  const addRemote = (remote: string) =>
+  const addRemote = (remote: string, followRemote: CalledModuleScanner) =>
     void requirements.calls.push({
       ...origin,
       ...(scan.key && { key: scan.key }),
       source: remote,
       version,
       ...(isVersionLiteral && { isVersionLiteral }),
-      follow: (to, inner) => scanWithinBudget(to, inner, () => follow(to, inner, {})),
+      follow: (to, inner) => scanWithinBudget(to, inner, () => followRemote(to, inner, {})),
     })
   chargeScan(SCAN_STEPS.call + source.length * SCAN_STEPS.character + chain.length * SCAN_STEPS.copy)
-  if (!/^\.\.?(?:[/\\]|$)/.test(source)) return addRemote(source)
+  if (!isLocalModuleSource(source)) return addRemote(source, follow)
   const written = joinSourceTreePath(from.path, source.replaceAll('\\', '/'))
-  const path = tree.files.realPath?.(written) ?? written
+  const { path } = toRealDirectory({ tree, path: written })
   const submodule = tree.files.submoduleSource?.(path)
-  if (submodule !== undefined) return addRemote(submodule)
+  // It is fetched as a `//subdirectory`, but clients reach it by a local call.
+  if (submodule !== undefined) return addRemote(submodule, (to, ...rest) => follow(toRealDirectory(to), ...rest))
   if (chain.includes(path))
     return void requirements.problems.push({ ...origin, ...CIRCULAR_MODULE_CALL_PROBLEM, optional: true })
   const hasConfiguration = (await tree.files.list(path)) !== undefined
@@ -262,6 +263,14 @@ export async function followModuleCall(
   // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
   const optional = getTerraformFileKind(posix.basename(origin.file)) === 'module' ? origin.optional : scan.optional
   await follow({ tree, path }, { ...scan, optional }, { root, chain: [...chain, path] })
+}
+
+export function isLocalModuleSource(source: string): boolean {
+  return /^\.\.?(?:[/\\]|$)/.test(source)
+}
+
+function toRealDirectory({ tree, path }: SourceDirectory): SourceDirectory {
+  return { tree, path: tree.files.realPath?.(path) ?? path }
 }
 
 function explainMissingDirectory(

@@ -1,4 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
+import { type DirectoryLinks, MAX_MODULE_DEPTH, stripTopFromDirectoryLinks } from './directory-links.ts'
 import type { ModuleSizeLimits } from './module-tree.ts'
 
 /** A file or link of a source. `content` says where the bytes of a file are. */
@@ -28,6 +29,7 @@ export interface LinkFreeModuleFile<Content> {
 export interface LinkFreeModuleTree<Content> {
   readonly files: ReadonlyMap<string, LinkFreeModuleFile<Content>>
   readonly notes: readonly string[]
+  readonly directoryLinks: DirectoryLinks
 }
 
 type Directory<C> = Map<string, Node<C>>
@@ -37,12 +39,17 @@ type Node<C> =
   /** `target` is undefined if it is outside the tree. */
   | { readonly kind: 'link'; readonly target: readonly string[] | undefined }
 
+/** Where a link leads in the tree. `node` is undefined if nothing is there. */
+interface LinkDestination<C> {
+  readonly node: Exclude<Node<C>, { kind: 'link' }> | undefined
+  /** The names from the root, without links. */
+  readonly realPath: readonly string[]
+}
+
 const MAX_PATH_LENGTH = 4_096
 /** Directories and links count too. */
 const MAX_NODES_PER_FILE = 2
 const MAX_LINK_HOPS = 40
-/** Far deeper than any real module. Links can make deeper paths than an archive or a repository can contain. */
-const MAX_DEPTH = 256
 /** Limits lookups while following links, which blocks other requests. Real modules need a few for each link. */
 const MAX_LINK_STEPS = 2_000_000
 const MAX_NOTES = 20
@@ -69,11 +76,13 @@ export function resolveModuleTreeLinks<Content>(
     })
   }
   const resolver = new LinkResolver(root, limits)
-  resolver.add(stripTopDirectory ? onlyDirectory(root) : root, [])
+  const top = stripTopDirectory ? onlyDirectory(root) : { children: root, realPath: [] }
+  resolver.add(top.children, [], top.realPath)
   if (resolver.files.size === 0) throw invalidModuleError('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
   const sorted = [...resolver.files].sort(([a], [b]) => (a < b ? -1 : 1))
-  return { files: new Map(sorted), notes: resolver.notes }
+  const directoryLinks = stripTopFromDirectoryLinks(resolver.directoryLinks, top.realPath.join('/'))
+  return { files: new Map(sorted), notes: resolver.notes, directoryLinks }
 }
 
 /** The error for a module whose files cannot be served. */
@@ -95,7 +104,7 @@ function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>, onNewDirectory
   const earlier = directory.get(name)
   if (earlier?.kind === 'directory') {
     if (entry.kind === 'file' && entry.size === 0) return
-    throw invalidModuleError(`${quote(entry.path)} is both a directory and a file`)
+    throw invalidModuleError(`${quoteModulePath(entry.path)} is both a directory and a file`)
   }
   if (entry.kind === 'file') {
     directory.set(name, {
@@ -119,7 +128,8 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
     return children
   }
   // Unpacking a file below a link would write to the link's target.
-  if (found.kind !== 'directory') throw invalidModuleError(`${quote(path)} is below something that is not a directory`)
+  if (found.kind !== 'directory')
+    throw invalidModuleError(`${quoteModulePath(path)} is below something that is not a directory`)
   return found.children
 }
 
@@ -127,12 +137,12 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
 export function assertModulePath(path: string): void {
   // A backslash separates names on Windows, so clients reject `..\` on every system.
   if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
-    throw invalidModuleError(`${quote(path)} is not a path inside it`)
+    throw invalidModuleError(`${quoteModulePath(path)} is not a path inside it`)
 }
 
 /** @throws MirrorError `MODULE_INVALID` if a file is below so many directories that no module may have it */
 export function assertModuleDepth(directories: readonly string[]): void {
-  if (directories.length > MAX_DEPTH) throw invalidModuleError('its directories are nested too deeply')
+  if (directories.length > MAX_MODULE_DEPTH) throw invalidModuleError('its directories are nested too deeply')
 }
 
 /** The names from the root to the target. Undefined if the target leaves the tree. */
@@ -147,9 +157,10 @@ function linkTarget(directory: readonly string[], target: string): string[] | un
   return names
 }
 
-function onlyDirectory<C>(root: Directory<C>): Directory<C> {
+function onlyDirectory<C>(root: Directory<C>): { children: Directory<C>; realPath: string[] } {
   const [first, ...others] = root.values()
-  if (first?.kind === 'directory' && others.length === 0) return first.children
+  if (first?.kind === 'directory' && others.length === 0)
+    return { children: first.children, realPath: [...root.keys()] }
   throw invalidModuleError(
     `its location ends in //*, which requires one directory at the top, but it has ${root.size} entries there`,
   )
@@ -158,6 +169,7 @@ function onlyDirectory<C>(root: Directory<C>): Directory<C> {
 class LinkResolver<C> {
   readonly files = new Map<string, LinkFreeModuleFile<C>>()
   readonly notes: string[] = []
+  readonly directoryLinks = new Map<string, string>()
   readonly #root: Directory<C>
   readonly #limits: ModuleSizeLimits
   /** The directories that we are in. Following a link to one of them would never end. */
@@ -171,27 +183,37 @@ class LinkResolver<C> {
     this.#limits = limits
   }
 
-  add(directory: Directory<C>, path: readonly string[]): void {
+  /** Adds the files of the directory at `realPath` in the source, below `path`. */
+  add(directory: Directory<C>, path: readonly string[], realPath: readonly string[]): void {
     this.#ancestors.add(directory)
-    for (const [name, node] of directory) this.#addNode(node, [...path, name])
+    for (const [name, node] of directory) this.#addNode(node, [...path, name], [...realPath, name])
     this.#ancestors.delete(directory)
   }
 
-  #addNode(node: Node<C>, path: readonly string[]): void {
+  #addNode(node: Node<C>, path: readonly string[], ownPath: readonly string[]): void {
     // Links to directories of links can multiply entries without any file.
     if (++this.#visited > MAX_NODES_PER_FILE * this.#limits.files) throw tooManyFiles(this.#limits)
-    if (path.length > MAX_DEPTH)
+    if (path.length > MAX_MODULE_DEPTH)
       throw invalidModuleError('its directories are nested too deeply once links are followed')
-    const real = node.kind === 'link' ? this.#follow(node.target) : node
+    const destination = node.kind === 'link' ? this.#follow(node.target) : { node, realPath: ownPath }
+    if (node.kind === 'link' && destination !== undefined) this.#rememberLink(ownPath, destination)
+    const { node: real, realPath = [] } = destination ?? {}
     if (real === undefined) {
-      this.#addNote(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
+      this.#addNote(`left out ${quoteModulePath(path.join('/'))}: the target of the link is not in the module`)
     } else if (real.kind === 'file') {
       this.#addFile(real.file, path)
     } else if (this.#ancestors.has(real.children)) {
-      this.#addNote(`left out ${quote(path.join('/'))}: the link leads back to a directory that it is in`)
+      this.#addNote(`left out ${quoteModulePath(path.join('/'))}: the link leads back to a directory that it is in`)
     } else {
-      this.add(real.children, path)
+      this.add(real.children, path, realPath)
     }
+  }
+
+  #rememberLink(path: readonly string[], { node, realPath }: LinkDestination<C>): void {
+    if (node?.kind === 'file') return
+    const target = realPath.join('/')
+    // A chain of broken links can make a longer path than any that exists.
+    if (target.length <= MAX_PATH_LENGTH) this.directoryLinks.set(path.join('/'), target)
   }
 
   #addFile(file: LinkFreeModuleFile<C>, path: readonly string[]): void {
@@ -203,24 +225,27 @@ class LinkResolver<C> {
     if (this.files.size > this.#limits.files) throw tooManyFiles(this.#limits)
   }
 
-  #follow(target: readonly string[] | undefined): Exclude<Node<C>, { kind: 'link' }> | undefined {
+  #follow(target: readonly string[] | undefined): LinkDestination<C> | undefined {
     if (target === undefined) return undefined
     let names = [...target]
     let directory = this.#root
+    let realPath: string[] = []
     for (let hops = 0; ; ) {
       this.#countLinkSteps(1)
       const name = names.shift()
-      if (name === undefined) return { kind: 'directory', children: directory }
+      if (name === undefined) return { node: { kind: 'directory', children: directory }, realPath }
       const node = directory.get(name)
+      realPath.push(name)
       if (node?.kind === 'link') {
         if (node.target === undefined || ++hops > MAX_LINK_HOPS) return undefined
         names = [...node.target, ...names]
         this.#countLinkSteps(names.length)
         directory = this.#root
+        realPath = []
       } else if (node?.kind === 'file') {
-        return names.length === 0 ? node : undefined
+        return names.length === 0 ? { node, realPath } : undefined
       } else if (node === undefined) {
-        return undefined
+        return { node, realPath: [...realPath, ...names] }
       } else {
         directory = node.children
       }
@@ -241,6 +266,7 @@ function tooManyFiles({ files }: ModuleSizeLimits): MirrorError<'MODULE_INVALID'
   return invalidModuleError(`it has more than ${files} files`)
 }
 
-function quote(path: string): string {
+/** A path from a publisher, for a message. */
+export function quoteModulePath(path: string): string {
   return JSON.stringify(path.slice(0, 120))
 }

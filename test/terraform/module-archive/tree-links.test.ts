@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
+import { followDirectoryLinks } from '../../../src/terraform/module-archive/directory-links.ts'
 import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
 import { catchMirrorError, resultOrMirrorError } from '../protocol/parser-assertions.ts'
 
@@ -39,6 +40,22 @@ describe('resolveModuleTreeLinks', () => {
       'x/y -> ../y',
     ])
     expect(files).toEqual(['h=m/a', 'm/a', 'm/sub/b', 'x/a=m/a', 'x/y/b=m/sub/b', 'y/b=m/sub/b', 'z=m/sub/b'])
+  })
+
+  it.each([
+    ['m/a', 'm/a'],
+    ['x/y/b', 'm/sub/b'],
+    ['x/y/up/x/y', 'm/sub'],
+    ['x/y/up', ''],
+    ['gone/b', 'm/sub/submodule/a/b'],
+    ['file', 'file'],
+  ])('knows that the directory %j is %j in a checkout, also below a stripped top', (path, real) => {
+    const texts = ['m/sub/b', 'm/sub/up -> ../..', 'y -> m/sub', 'x/y -> ../y', 'gone -> y/submodule/a', 'file -> y/b']
+    for (const top of ['', 'top/']) {
+      const entries = texts.map((text) => entry(top + text))
+      const { directoryLinks } = resolveModuleTreeLinks(entries, { limits: LIMITS, stripTopDirectory: top !== '' })
+      expect(followDirectoryLinks(directoryLinks, path)).toBe(real)
+    }
   })
 
   it('leaves out dangling and circular links, with a note', () => {

@@ -5,6 +5,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { MAX_MODULE_HCL_FILE_BYTES, MAX_MODULE_HCL_TOTAL_BYTES } from '../../../terraform/hcl/module-configuration.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { followDirectoryLinks } from '../../../terraform/module-archive/directory-links.ts'
 import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
 import {
   formatRepositoryAddress,
@@ -65,8 +66,9 @@ export async function openCommitConfigFiles(
       await using tree = await parts.gitStore.open(address, commit, signal)
       return await work(tree)
     })
-  const { names, submodules, lfsFile } = await withTree(async (tree) => ({
+  const { names, directoryLinks, submodules, lfsFile } = await withTree(async (tree) => ({
     names: indexDirectories(tree),
+    directoryLinks: tree.directoryLinks,
     submodules: tree.submodules,
     lfsFile: await findLfsFile(tree),
   }))
@@ -88,6 +90,7 @@ export async function openCommitConfigFiles(
       return names.get(directory)
     },
     read: (path) => texts.get(path),
+    realPath: (directory) => followDirectoryLinks(directoryLinks, directory),
     submoduleSource(directory) {
       const submodule = submodules.find(({ path }) => `${directory}/`.startsWith(`${path}/`))
       return submodule && toSubmoduleSource(submodule, address, directory.slice(submodule.path.length + 1))

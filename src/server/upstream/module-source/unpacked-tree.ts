@@ -85,6 +85,7 @@ export async function unpackModuleTree(
       revision,
       files,
       notes: [...notes, ...layout.notes],
+      directoryLinks: layout.directoryLinks,
       packed,
       [Symbol.asyncDispose]: () => resources.disposeAsync(),
     }

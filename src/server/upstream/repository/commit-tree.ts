@@ -26,7 +26,12 @@ export async function openCommitTree(copy: string, commit: string, signal: Abort
     ]),
   )
   const resources = opened.move()
-  return { files, submodules, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  return {
+    files,
+    directoryLinks: layout.directoryLinks,
+    submodules,
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
 }
 
 /** A link that leaves the repository leads to nothing that could be read here. */
