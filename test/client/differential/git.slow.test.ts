@@ -1,4 +1,4 @@
-import { spawn } from 'node:child_process'
+import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { globSync } from 'node:fs'
 import { chmod, readFile, rename, symlink } from 'node:fs/promises'
@@ -6,6 +6,7 @@ import { type AddressInfo, createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import fc from 'fast-check'
+import { coerce, gte } from 'semver'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../../clients.ts'
 import { freePort } from '../../fixtures/free-port.ts'
@@ -119,7 +120,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   /** Compares the files of all modules, and the settings of their repositories. */
   function compareModules(cwd: string, script: string) {
     const observe = async ({ stdout }: LaptopRunResult) => {
-      const files = globSync('.terraform/modules/**/{*.tf,*.png,.git/config}', { cwd }).sort()
+      // Of two calls of one module, either can have `.git`, so the settings come last.
+      const files = ['*.{tf,png}', '.git/config'].flatMap((name) =>
+        globSync(`.terraform/modules/**/${name}`, { cwd }).sort(),
+      )
       return [stdout.split('\n').sort(), ...(await Promise.all(files.map((file) => readFile(join(cwd, file), 'utf8'))))]
     }
     return world.compare(laptop, ['sh', '-ec', `${script}; ${name} get -no-color`], { cwd, observe })
@@ -307,6 +311,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       return { XDG_CACHE_HOME: cache, GIT_CONFIG_GLOBAL: join(cache, 'gitconfig'), TG_TF_PATH: client?.program }
     }
 
+    /** Terragrunt does since 1.1.5. The build of 1.0 that CI installs reports no version number. */
+    function fetchesCommitsById(): boolean {
+      const version = coerce(execFileSync(terragrunt, ['--version'], { encoding: 'utf8' }))
+      return version !== null && gte(version, '1.1.5')
+    }
+
     const forms: Record<string, string> = {}
     beforeAll(async () => {
       const sources = [
@@ -335,8 +345,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
         const cwd = await laptop.project(forms)
         const { code, stderr } = await init(setup, { cwd, env })
         expect(code, stderr).toBe(0)
-        // Without the git shim, the two commits come from a temporary clone.
-        const fallbacks = setup === 'exec' ? [] : Array(2).fill('falling back to temporary clone')
+        // Without the git shim, a commit comes from a temporary clone, unless Terragrunt fetches it by its full id.
+        const clones = fetchesCommitsById() ? 1 : 2
+        const fallbacks = setup === 'exec' ? [] : Array(clones).fill('falling back to temporary clone')
         expect(stderr.match(/falling back(?: to temporary clone)?/gi) ?? []).toEqual(fallbacks)
         expect(await readSources(cwd)).toEqual(Object.keys(forms).map((_, n) => `# ${n}`))
         expect(globSync('volume/cas/store/git/*/repo', { cwd: env.XDG_CACHE_HOME })).not.toEqual([])
@@ -448,8 +459,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       const cwd = await laptop.project({
         'main.tf': formatModuleCalls({ outer: { source: `git::${BASE}/outer.git?ref=main` } }),
       })
+      // Newer clients leave a module with a `ref` on no branch, so the pull has to name one.
       const script = `export NO_PROXY=.corp.example http_proxy=http://127.0.0.1:1; ${SETTING_LOCATIONS.variables?.([['safe.directory', '*']])}
-        get; git -C .terraform/modules/outer pull -q`
+        get; git -C .terraform/modules/outer pull -q origin main`
       expect(await compareScript(cwd, script)).toMatchObject({
         code: 0,
         observed: '# open# middle# outer',

@@ -25,7 +25,7 @@ export function normalizeClientOutput({ stdout, stderr }: LaptopRunResult): stri
     .replaceAll(/^[\d:.]{12} /gm, '')
     .replaceAll(/ \((?:unauthenticated|(?:self-)?signed.*?)\)/g, '')
     .replaceAll(
-      /- (?:Finding latest version of|Finding|Reusing previous version of) (\S+?)(?: .*|\.\.\.)$/gm,
+      /- (?:Finding latest version of|Finding|Reusing (?:previous version|version \S+) of) (\S+?)(?: .*|\.\.\.)$/gm,
       '- Selecting $1',
     )
     .replaceAll(

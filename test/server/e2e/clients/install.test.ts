@@ -2,7 +2,11 @@ import { mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { CLIENT_SENDS_HEAD, getExpectedLockHashes } from '../../../fixtures/client-differences.ts'
+import {
+  CLIENT_SENDS_HEAD,
+  CLIENT_TRUSTS_PLUGIN_CACHE,
+  getExpectedLockHashes,
+} from '../../../fixtures/client-differences.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import {
   createMirrorWorkspace,
@@ -134,7 +138,7 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     expect(origin.requests).toEqual([])
   })
 
-  test('init with a lock file and a warm plugin cache requests only index.json', async () => {
+  test('init with a lock file and a warm plugin cache requests at most index.json', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -147,7 +151,12 @@ describe.skipIf(terraformAvailable() === undefined)('terraform init through the 
     await using second = await createMirrorWorkspace(mirror, { env, lockFile: await first.lockFile() })
     const run = await second.run(['init', '-lockfile=readonly'])
     expect(run.code, run.output).toBe(0)
-    await expect.poll(() => listLoggedRequests(mirror).slice(COLD_REQUESTS)).toEqual(['GET acme/widget index.json'])
+    // A later request shows that the log has caught up, even if the client sent none.
+    await mirror.version('acme/widget', '2.0.0')
+    const expected = CLIENT_TRUSTS_PLUGIN_CACHE ? [] : ['GET acme/widget index.json']
+    await expect
+      .poll(() => listLoggedRequests(mirror).slice(COLD_REQUESTS))
+      .toEqual([...expected, 'GET acme/widget 2.0.0.json'])
   })
 
   test('two concurrent inits on a cold cache cause only one archive download from the origin', async () => {
