@@ -16,6 +16,11 @@ export interface Client {
 /** The environment variable with the path of the client for this process's end-to-end tests. */
 export const CLIENT_PROGRAM = 'TERRAMIRROR_TEST_CLIENT'
 
+/** A directory with the only Terraform, OpenTofu and Terragrunt that this run may use. `.ci/run latest` sets it. */
+export const CLIENT_DIRECTORY = process.env.TERRAMIRROR_TEST_CLIENT_DIRECTORY
+
+const CLIENT_NAMES = ['terraform', 'tofu', 'terragrunt']
+
 /** Where `test/install-clients.sh` installs clients, each in its own directory. */
 const INSTALLED = fileURLToPath(new URL('../build/clients', import.meta.url))
 
@@ -43,13 +48,22 @@ export function sampleClients(clients = findClients()): Client[] {
  * that cannot be entered turns the error for a missing program from ENOENT into EACCES.
  */
 export function usablePath(): string[] {
-  return (process.env.PATH ?? '')
+  const usable = (process.env.PATH ?? '')
     .split(delimiter)
     .filter((path) => isAbsolute(path) && !/\/(shims|\.(tf|tofu|tg)env\/bin)$/.test(path) && existsSync(`${path}/.`))
+  return CLIENT_DIRECTORY === undefined ? usable : [...new Set([CLIENT_DIRECTORY, ...usable])]
 }
 
-/** The paths of a program: on the PATH, then below `build/clients`. */
+/**
+ * The paths of a program: on the PATH, then below `build/clients`.
+ * @throws Error for a client that `CLIENT_DIRECTORY` lacks
+ */
 export function findPrograms(name: string): string[] {
+  if (CLIENT_DIRECTORY !== undefined && CLIENT_NAMES.includes(name)) {
+    const program = join(CLIENT_DIRECTORY, name)
+    if (!isProgram(program)) throw new Error(`${program} is missing, and this run may use no other ${name}.`)
+    return [program]
+  }
   const installed = globSync('*/bin', { cwd: INSTALLED }).sort()
   return [...usablePath(), ...installed.map((directory) => join(INSTALLED, directory))]
     .map((directory) => join(directory, name))

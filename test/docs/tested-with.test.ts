@@ -1,6 +1,6 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { findClients } from '../clients.ts'
+import { CLIENT_DIRECTORY, findClients } from '../clients.ts'
 import { requires } from '../prerequisites.ts'
 
 const at = (path: string) => new URL(`../../${path}`, import.meta.url)
@@ -16,7 +16,7 @@ test('docs/limits.md names the clients that CI installs', () => {
   for (const [, program = '', version] of installed) expect(named).toContain(`${products[program]} ${version}`)
 })
 
-test.runIf(requires('build/clients', existsSync(at('build/clients'))))(
+test.runIf(CLIENT_DIRECTORY === undefined && requires('build/clients', existsSync(at('build/clients'))))(
   'docs/limits.md names the clients that this test run has, and no others',
   () => {
     const found = findClients().map(({ product, version }) => `${product} ${version.split('.', 2).join('.')}`)
