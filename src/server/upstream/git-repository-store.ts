@@ -1,6 +1,6 @@
 import { isMirrorError } from '../../base/errors.ts'
-import type { DirectoryLinks } from '../../terraform/module-archive/directory-links.ts'
 import type { ModuleFileTreeEntry } from '../../terraform/module-archive/module-tree.ts'
+import type { DirectoryLinks } from '../../terraform/protocol/directory-links.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 

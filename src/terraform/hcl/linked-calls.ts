@@ -1,6 +1,5 @@
 import { posix } from 'node:path'
-import { type DirectoryLinks, followDirectoryLinks } from '../module-archive/directory-links.ts'
-import { quoteModulePath } from '../module-archive/tree-links.ts'
+import { type DirectoryLinks, followDirectoryLinks } from '../protocol/directory-links.ts'
 import { type LocalModuleCalls, readLocalModuleCalls } from './local-calls.ts'
 import { isModuleOrSymbolsFile, type ModulePackageFiles } from './module-check.ts'
 import { chargeScan, pauseScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
@@ -83,17 +82,17 @@ class DivertedCallFinder {
   }
 
   async #checkCopy(copy: string, calls: LocalModuleCalls): Promise<string | undefined> {
-    const subject = `${quoteModulePath(copy)} is a linked directory`
+    const subject = `${quote(copy)} is a linked directory`
     await pauseScan({ signal: this.#signal })
     for (const source of calls.sources) {
       const diversion = this.#findDiversion(copy, source)
       if (diversion === undefined) continue
-      const [reached, intended] = [diversion.reached, diversion.intended].map((path) => quoteModulePath(path || '.'))
-      return `${subject}, so in an archive its call of ${quoteModulePath(source)} would reach ${reached} instead of ${intended}`
+      const [reached, intended] = [diversion.reached, diversion.intended].map((path) => quote(path || '.'))
+      return `${subject}, so in an archive its call of ${quote(source)} would reach ${reached} instead of ${intended}`
     }
     const [unknown] = calls.unknown
     if (unknown === undefined || !(await this.#canDivert(copy))) return undefined
-    const location = `${quoteModulePath(posix.basename(unknown.file))} at line ${unknown.line}`
+    const location = `${quote(posix.basename(unknown.file))} at line ${unknown.line}`
     return `${subject}, so in an archive a call may reach another module: ${location} ${unknown.reason}`
   }
 
@@ -125,4 +124,8 @@ class DivertedCallFinder {
     const bothExist = this.#modules.has(reached) && this.#modules.has(intended)
     return bothExist && realPath(reached) !== intended ? { reached, intended } : undefined
   }
+}
+
+function quote(path: string): string {
+  return JSON.stringify(path.slice(0, 120))
 }

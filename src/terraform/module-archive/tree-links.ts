@@ -1,5 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
-import { type DirectoryLinks, MAX_MODULE_DEPTH, stripTopFromDirectoryLinks } from './directory-links.ts'
+import { type DirectoryLinks, MAX_MODULE_DEPTH, stripTopFromDirectoryLinks } from '../protocol/directory-links.ts'
 import type { ModuleSizeLimits } from './module-tree.ts'
 
 /** A file or link of a source. `content` says where the bytes of a file are. */
@@ -104,7 +104,7 @@ function insert<C>(root: Directory<C>, entry: FileOrLinkEntry<C>, onNewDirectory
   const earlier = directory.get(name)
   if (earlier?.kind === 'directory') {
     if (entry.kind === 'file' && entry.size === 0) return
-    throw invalidModuleError(`${quoteModulePath(entry.path)} is both a directory and a file`)
+    throw invalidModuleError(`${quote(entry.path)} is both a directory and a file`)
   }
   if (entry.kind === 'file') {
     directory.set(name, {
@@ -128,8 +128,7 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
     return children
   }
   // Unpacking a file below a link would write to the link's target.
-  if (found.kind !== 'directory')
-    throw invalidModuleError(`${quoteModulePath(path)} is below something that is not a directory`)
+  if (found.kind !== 'directory') throw invalidModuleError(`${quote(path)} is below something that is not a directory`)
   return found.children
 }
 
@@ -137,7 +136,7 @@ function directoryAt<C>(parent: Directory<C>, name: string, path: string): Direc
 export function assertModulePath(path: string): void {
   // A backslash separates names on Windows, so clients reject `..\` on every system.
   if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
-    throw invalidModuleError(`${quoteModulePath(path)} is not a path inside it`)
+    throw invalidModuleError(`${quote(path)} is not a path inside it`)
 }
 
 /** @throws MirrorError `MODULE_INVALID` if a file is below so many directories that no module may have it */
@@ -199,11 +198,11 @@ class LinkResolver<C> {
     if (node.kind === 'link' && destination !== undefined) this.#rememberLink(ownPath, destination)
     const { node: real, realPath = [] } = destination ?? {}
     if (real === undefined) {
-      this.#addNote(`left out ${quoteModulePath(path.join('/'))}: the target of the link is not in the module`)
+      this.#addNote(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
     } else if (real.kind === 'file') {
       this.#addFile(real.file, path)
     } else if (this.#ancestors.has(real.children)) {
-      this.#addNote(`left out ${quoteModulePath(path.join('/'))}: the link leads back to a directory that it is in`)
+      this.#addNote(`left out ${quote(path.join('/'))}: the link leads back to a directory that it is in`)
     } else {
       this.add(real.children, path, realPath)
     }
@@ -266,7 +265,6 @@ function tooManyFiles({ files }: ModuleSizeLimits): MirrorError<'MODULE_INVALID'
   return invalidModuleError(`it has more than ${files} files`)
 }
 
-/** A path from a publisher, for a message. */
-export function quoteModulePath(path: string): string {
+function quote(path: string): string {
   return JSON.stringify(path.slice(0, 120))
 }

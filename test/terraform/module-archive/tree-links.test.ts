@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { followDirectoryLinks } from '../../../src/terraform/module-archive/directory-links.ts'
 import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
+import { followDirectoryLinks } from '../../../src/terraform/protocol/directory-links.ts'
 import { catchMirrorError, resultOrMirrorError } from '../protocol/parser-assertions.ts'
 
 const LIMITS = { downloadBytes: 1_000, unpackedBytes: 1_000, files: 20 }

@@ -5,7 +5,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { getTerraformFileKind } from '../../../terraform/hcl/file-names.ts'
 import { MAX_MODULE_HCL_FILE_BYTES, MAX_MODULE_HCL_TOTAL_BYTES } from '../../../terraform/hcl/module-configuration.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, SourceTree } from '../../../terraform/hcl/source-tree.ts'
-import { followDirectoryLinks } from '../../../terraform/module-archive/directory-links.ts'
+import { followDirectoryLinks } from '../../../terraform/protocol/directory-links.ts'
 import { hasLfsRule, MAX_LFS_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
 import {
   formatRepositoryAddress,

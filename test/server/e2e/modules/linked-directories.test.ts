@@ -72,7 +72,7 @@ describe.runIf(hasPrograms('git'))('a call from a linked directory', () => {
       publishModule('git', `${getGitItemName('linked')}.git?ref=v1.0.0`),
     )
     expect(code).not.toBe(0)
-    expect(stdout + stderr).toContain(`${DIVERTED}. Call the module by its git:: source`)
+    expect(stdout + stderr).toMatch(new RegExp(`call this module by its git:: source: .*${DIVERTED}`))
   })
 
   test.each([
@@ -85,7 +85,7 @@ describe.runIf(hasPrograms('git'))('a call from a linked directory', () => {
     const { stdout, stderr } = await warmModule(
       publishModule(name, `https://${REGISTRY_HOST}/${name}.tgz${subdirectory}`),
     )
-    expect(stdout + stderr).toContain(`${DIVERTED}. Ask its publisher`)
+    expect(stdout + stderr).toMatch(new RegExp(`ask its publisher to remove the link: .*${DIVERTED}`))
   })
 
   test('does not fail a registry module whose location names the link', async () => {
