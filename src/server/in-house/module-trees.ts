@@ -8,6 +8,7 @@ import {
   invalidModuleError,
   resolveModuleTreeLinks,
 } from '../../terraform/module-archive/tree-links.ts'
+import { stripTopFromDirectoryLinks } from '../../terraform/protocol/directory-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { findModuleWrapperDirectory, isStateFile, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { unpackModulePackedByOtherMirror } from '../upstream/module-source/packed-module.ts'
@@ -72,12 +73,12 @@ export function openInHouseModuleDirectory(
   { entries }: InHouseModuleDirectoryContents,
   limits: ModuleSizeLimits,
 ): Promise<ModuleFileTree> {
-  const { files, notes } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
+  const { files, notes, directoryLinks } = resolveModuleTreeLinks(entries, { limits, stripTopDirectory: false })
   const readable = [...files].map(([path, file]): [string, ModuleFileTreeEntry] => [
     path,
     { ...file, read: () => createReadStream(file.content) },
   ])
-  return toModule({ files: new Map(readable), notes, [Symbol.asyncDispose]: async () => undefined })
+  return toModule({ files: new Map(readable), notes, directoryLinks, [Symbol.asyncDispose]: async () => undefined })
 }
 
 export const UPLOAD_CUT_OFF =
@@ -133,6 +134,7 @@ async function toModule(tree: Omit<ModuleFileTree, 'revision'>): Promise<Cleaned
     revision: { kind: 'archive', digest: hash.digest('hex') },
     files: new Map(files),
     notes: tree.notes,
+    directoryLinks: tree.directoryLinks && stripTopFromDirectoryLinks(tree.directoryLinks, top),
     changes,
     linksToState: new Set(files.flatMap(([path, file]) => (states.has(file) ? path : []))),
     [Symbol.asyncDispose]: () => tree[Symbol.asyncDispose](),
