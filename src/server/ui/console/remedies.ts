@@ -77,7 +77,7 @@ export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorEr
   UPSTREAM_REFUSED:
     'For your own registry, set “allowPrivateAddresses”, “allowedHosts” or “allowHttp” for that origin. Otherwise, ask the publisher why it points there.',
   MODULE_SOURCE_REFUSED:
-    'Have the module published in git or as an https archive. For ssh, set “sshKeyFile” and “knownHostsFile”.',
+    'Have the module published in git or as an https archive. For ssh, set “sshKeyFile” and “knownHostsFile”. For a linked directory, call the module by its git:: source.',
   MODULE_INVALID: TELL_PUBLISHER,
   MODULE_PENDING: TRY_AGAIN,
   GIT_UNAVAILABLE: 'Check git on the mirror’s machine with “terramirror doctor”.',

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
-import { fetchModuleFiles, formatModuleCalls } from '../../../fixtures/module-client.ts'
+import { fetchModuleFiles, formatModuleCalls, requestModuleDownload } from '../../../fixtures/module-client.ts'
 import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
 import { type FileTree, TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
@@ -73,6 +73,9 @@ describe.runIf(hasPrograms('git'))('a call from a linked directory', () => {
     )
     expect(code).not.toBe(0)
     expect(stdout + stderr).toMatch(new RegExp(`call this module by its git:: source: .*${DIVERTED}`))
+    // For this code, `exec` sends the client to the origin.
+    const { body } = await requestModuleDownload(mirror, 'acme/git/aws', '1.0.0')
+    expect(body.toString()).toContain('MODULE_SOURCE_REFUSED')
   })
 
   test.each([
