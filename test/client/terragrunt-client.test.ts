@@ -27,16 +27,21 @@ async function createFinder(version: string, args: string, units: TerragruntUnit
 describe('the registry of tfr:///', () => {
   const VERSIONS = ['v0.99.1', 'v1.1.4', 'v1.1.5', 'v1.2.0-rc1', 'v1.2.2', 'v1.2.3', 'v1.3.0-rc1', '1.10.0', 'latest']
 
-  // One word for each of the versions. A question mark is a reported bypass.
+  // One word for each of the versions. A question mark means that the units' client is unknown.
   test.each<[string, TerragruntUnit[], NodeJS.ProcessEnv, string]>([
-    ['run --all', [TERRAFORM], {}, 'tofu tofu tofu tofu tofu tf tf tf ?'],
-    ['run --all', [PLAIN], CACHE, 'tf tf tf tf tofu tofu tofu tofu ?'],
-    ['run --all --no-auto-provider-cache-dir', [PLAIN], {}, 'tf tf tf tf tofu tofu tofu tofu ?'],
-    ['run --all --tf-path terraform', [PLAIN], CACHE, 'tf tf tf tf tofu tf tf tf ?'],
-    ['run --all --provider-cache', [PLAIN], CACHE, 'tf tf tofu tofu tofu tofu tofu tofu ?'],
-    ['run --all', [PLAIN, TERRAFORM], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
-    ['run --all', [UNKNOWN], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
-    ['run --all --source tfr:///a/b/c', [PLAIN, unit(['terraform'], false)], {}, 'tofu tofu tofu tofu tofu ? ? ? ?'],
+    ['run --all', [TERRAFORM], {}, 'tofu tofu tofu tofu tofu tf tf tf unknownVersion'],
+    ['run --all', [PLAIN], CACHE, 'tf tf tf tf tofu tofu tofu tofu unknownVersion'],
+    ['run --all --no-auto-provider-cache-dir', [PLAIN], {}, 'tf tf tf tf tofu tofu tofu tofu unknownVersion'],
+    ['run --all --tf-path terraform', [PLAIN], CACHE, 'tf tf tf tf tofu tf tf tf unknownVersion'],
+    ['run --all --provider-cache', [PLAIN], CACHE, 'tf tf tofu tofu tofu tofu tofu tofu unknownVersion'],
+    ['run --all', [PLAIN, TERRAFORM], {}, 'tofu tofu tofu tofu tofu ? ? ? unknownVersion'],
+    ['run --all', [UNKNOWN], {}, 'tofu tofu tofu tofu tofu ? ? ? unknownVersion'],
+    [
+      'run --all --source tfr:///a/b/c',
+      [PLAIN, unit(['terraform'], false)],
+      {},
+      'tofu tofu tofu tofu tofu ? ? ? unknownVersion',
+    ],
   ])('follows the version of Terragrunt for %s with %j and %j', async (args, units, env, expected) => {
     const found: string[] = []
     for (const version of VERSIONS) {

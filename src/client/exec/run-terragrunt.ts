@@ -19,6 +19,10 @@ import {
 } from './terragrunt-registry-proxy.ts'
 import { readTerragruntUnits, type TerragruntUnit } from './terragrunt-units.ts'
 
+const SET_REGISTRY = `set TG_TF_DEFAULT_REGISTRY_HOST to ${DEFAULT_REGISTRIES.terraform} or ${DEFAULT_REGISTRIES.tofu}`
+const UNKNOWN_VERSION_BLOCKER = `exec cannot tell which registry Terragrunt uses, because it reports no version; ${SET_REGISTRY}`
+const UNKNOWN_CLIENT_BLOCKER = `exec cannot tell which client all units use; run each client's units separately, or ${SET_REGISTRY}`
+
 /**
  * Runs Terragrunt with its `tfr:///` sources redirected to the forwarder, and reports the sources that cannot be. `env`
  * already redirects the clients and git.
@@ -73,9 +77,9 @@ async function chooseRegistry(
 ): Promise<{ registry?: Hostname; blocker?: string }> {
   const { session, env } = invocation
   const client = env.TG_TF_DEFAULT_REGISTRY_HOST ? undefined : await clients.findForRegistry()
+  if (client === 'unknownVersion') return { blocker: UNKNOWN_VERSION_BLOCKER }
   const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
-  if (!host)
-    return { blocker: "exec cannot tell which client's registry Terragrunt uses; set TG_TF_DEFAULT_REGISTRY_HOST" }
+  if (!host) return { blocker: UNKNOWN_CLIENT_BLOCKER }
   if (host === session.settings.name || isOwnTerragruntRegistryProxy(host, env)) return {}
   const registry = parseOrUndefined(() => parseHostname(host))
   if (!registry || !session.settings.origins.includes(registry)) return { blocker: `the mirror does not serve ${host}` }

@@ -44,8 +44,11 @@ export class TerragruntClientFinder {
     this.#env = invocation.session.restoreEnvironment(invocation.env)
   }
 
-  /** The client whose registry `tfr:///` means. Undefined if it is unknown, or not the same for all units. */
-  async findForRegistry(): Promise<Client> {
+  /**
+   * The client whose registry `tfr:///` means. Undefined if it is unknown or not the same for all units, and
+   * `unknownVersion` if it depends on a version that Terragrunt does not report.
+   */
+  async findForRegistry(): Promise<Client | 'unknownVersion'> {
     const invocation = this.#invocation
     const ofUnits = await this.#findCommonClient()
     if (!isRecursiveRun(invocation)) return ofUnits
@@ -64,7 +67,7 @@ export class TerragruntClientFinder {
     const isSameInEveryVersion = [OLDEST, ...Object.values(SINCE)].every((version) => predict(version) === ofUnits)
     if (isSameInEveryVersion) return ofUnits
     const version = await this.#readVersion()
-    return version && predict(version)
+    return version === undefined ? 'unknownVersion' : predict(version)
   }
 
   /** The client whose CLI configuration has the registry's token. */

@@ -145,7 +145,9 @@ it.each([
 ])('the defaults of a feature merge like inputs: %s, %s and %s', async (strategy, included, own, ref, expected) => {
   const feature = (value?: string) => (value ? block('feature "f"', `default = ${value}`) : '')
   const unit = above('root.hcl', `merge_strategy = "${strategy}"`) + feature(own) + source(ref)
-  expect(await scan({ 'root.hcl': feature(included), [UNIT]: unit })).toEqual([expected])
+  // Older versions replace the whole default.
+  const warnings = strategy === 'deep' && /^[[{]/.test(included) ? [expect.stringContaining('only since 1.2.4')] : []
+  expect(await scan({ 'root.hcl': feature(included), [UNIT]: unit })).toEqual([expected, ...warnings])
 })
 
 describe('path and commands have the members of Terragrunt 1.3', () => {

@@ -15,7 +15,7 @@ const BYTES_PER_SEARCH = 100
 
 const POST_FILE_REMEDY = 'Post that file too. If it does not exist, use "terramirror warm", which looks for it.'
 const LATE_FILE_REMEDY =
-  'The command looks only for the files that it needs without fetching a module. Make the value constant, or let "terramirror exec --record" list what init installs.'
+  'Only a remote module or unit needs that file, so the command could not know to send it. Make the value constant. Or skip this root, and warm the list from "terramirror exec --record".'
 
 /**
  * The files of a request. One that it lacks is missing if the sender looked for it, and otherwise unknown.

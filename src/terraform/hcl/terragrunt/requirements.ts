@@ -18,6 +18,7 @@ import { scanRootModule } from '../root-module.ts'
 import { getSourceTreeParentPath, joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
 import { HclNotConstantError, tryEvaluateHcl } from '../value.ts'
 import { reportHooksThatMayEditConfig } from './arguments.ts'
+import { warnOfMergedFeatures } from './features.ts'
 import { TerragruntFile } from './file.ts'
 import type { GeneratedTerragruntValues, TerragruntContext } from './functions.ts'
 import { TerragruntInitScanner } from './init.ts'
@@ -80,6 +81,7 @@ export async function scanTerragruntUnit(
   for (const { body } of getBlocksOfType(own.body, 'terraform'))
     noteSourceUpdatedWithCas(unit, own, body, scan, generated)
   for (const layer of layers) warnOfUnknownTerragruntNames(tree, layer, scan)
+  warnOfMergedFeatures(tree, layers, scan)
   const init = await TerragruntInitScanner.prepare(unit, layers, scan)
   const call = findSource(unit, layers, scan)
   let isRead = false

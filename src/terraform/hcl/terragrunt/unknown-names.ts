@@ -61,7 +61,7 @@ const TERRAFORM_BLOCK_NAMES = new Set([
 ])
 
 const UNKNOWN_NAME_REMEDY =
-  'If it changes what init installs, run init with "terramirror exec --record FILE" to get the exact list, and pass that to --from-file.'
+  'If it changes what init installs, get the exact list with "terramirror exec --record FILE" in a fresh checkout, and warm it with --no-follow-modules --from-file FILE.'
 
 /**
  * The first warning about each name in a request, whose trees all share one cache. Later scans repeat that warning with
