@@ -1,7 +1,8 @@
 import { posix } from 'node:path'
+import { getOrCompute } from '../../base/get-or-compute.ts'
 import { type DirectoryLinks, followDirectoryLinks } from '../protocol/directory-links.ts'
 import { type LocalModuleCalls, readLocalModuleCalls } from './local-calls.ts'
-import { isModuleOrSymbolsFile, type ModulePackageFiles } from './module-check.ts'
+import { isModuleOrSymbolsFile, isSampleDirectory, type ModulePackageFiles } from './module-check.ts'
 import { chargeScan, pauseScan, SCAN_STEPS, ScanBudget, ScanBudgetExceededError } from './scan-budget.ts'
 import { getSourceTreeParentPath, isBelowSourceTreePath, joinSourceTreePath } from './source-tree.ts'
 
@@ -29,7 +30,8 @@ export const DIVERTED_CALL_REMEDY = 'Remove the link, and call the real director
 const TOO_COSTLY = 'checking whether an archive would change the calls in its linked directories takes too much work'
 
 /**
- * Describes a call that is diverted, or that may be, in a sentence without its period. Reads only the copies.
+ * Describes a call that is diverted, or that may be, in a sentence without its period. Reads only the copies, unless
+ * it finds such a call in a sample.
  * @throws any error from reading a file, or the signal's abort reason
  */
 export async function describeDivertedCall(
@@ -58,6 +60,7 @@ class DivertedCallFinder {
   readonly #modules: ReadonlyMap<string, ModulePackageFiles>
   readonly #links: DirectoryLinks
   readonly #signal: AbortSignal | undefined
+  readonly #callsByOriginal = new Map<string, Promise<LocalModuleCalls>>()
 
   constructor(files: ModulePackageFiles, links: DirectoryLinks, signal: AbortSignal | undefined) {
     const configuration = [...files].filter(([path]) => isModuleOrSymbolsFile(path))
@@ -68,17 +71,40 @@ class DivertedCallFinder {
   }
 
   async find(subdirectory: string | undefined): Promise<string | undefined> {
-    // All copies of a directory have the same calls.
-    const callsByOriginal = new Map<string, LocalModuleCalls>()
-    for (const [copy, files] of this.#modules) {
-      const original = followDirectoryLinks(this.#links, copy)
-      if (original === copy || copy === subdirectory) continue
-      const calls = callsByOriginal.get(original) ?? (await readLocalModuleCalls(copy, files, this.#signal))
-      callsByOriginal.set(original, calls)
-      const description = await this.#checkCopy(copy, calls)
-      if (description !== undefined) return description
+    let used: ReadonlySet<string> | undefined
+    for (const copy of this.#modules.keys()) {
+      if (followDirectoryLinks(this.#links, copy) === copy || copy === subdirectory) continue
+      const description = await this.#checkCopy(copy, await this.#readCalls(copy))
+      if (description === undefined) continue
+      if (!isSampleDirectory(copy)) return description
+      // Examples often link to the modules, which must not make the whole package fail.
+      used ??= await this.#listUsedModules(subdirectory)
+      if (used.has(copy)) return description
     }
     return undefined
+  }
+
+  /** The modules outside of samples, and all that they may call. */
+  async #listUsedModules(subdirectory: string | undefined): Promise<ReadonlySet<string>> {
+    const all = [...this.#modules.keys()]
+    const used = new Set(all.filter((path) => path === subdirectory || !isSampleDirectory(path)))
+    for (const path of used) {
+      const { sources, unknown } = await this.#readCalls(path)
+      if (unknown.length > 0) return new Set(all)
+      for (const source of sources) {
+        chargeScan(SCAN_STEPS.location + (path.length + source.length) * SCAN_STEPS.character)
+        const called = joinSourceTreePath(path, source)
+        if (this.#modules.has(called)) used.add(called)
+      }
+      await pauseScan({ signal: this.#signal })
+    }
+    return used
+  }
+
+  /** All copies of a directory have the same calls, so only one is read. */
+  #readCalls(path: string): Promise<LocalModuleCalls> {
+    const read = () => readLocalModuleCalls(path, this.#modules.get(path) ?? new Map(), this.#signal)
+    return getOrCompute(this.#callsByOriginal, followDirectoryLinks(this.#links, path), read)
   }
 
   async #checkCopy(copy: string, calls: LocalModuleCalls): Promise<string | undefined> {

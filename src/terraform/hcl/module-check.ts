@@ -55,6 +55,11 @@ export function isModuleOrSymbolsFile(path: string): boolean {
   return isTfOrTofuFile(path) || isSymbolsFile(path)
 }
 
+/** True for a directory of examples, tests or templates, or one below it. */
+export function isSampleDirectory(path: string): boolean {
+  return SAMPLES.test(path)
+}
+
 function isSymbolsFile(path: string): boolean {
   return getTerraformFileKind(posix.basename(path)) === 'symbols'
 }
@@ -136,7 +141,7 @@ export async function validateModuleCode(
 function listEntryDirectories(files: readonly string[]): string[] {
   const directories = [...new Set(files.map(getSourceTreeParentPath))]
   const hasRoot = directories.includes('')
-  return directories.filter((path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || SAMPLES.test(path)))
+  return directories.filter((path) => /^(?:modules\/[^/]+)?$/.test(path) || !(hasRoot || isSampleDirectory(path)))
 }
 
 /** The text of a file that is too large is undefined. */

@@ -97,6 +97,24 @@ test.each<[string, Entries]>([
   expect((await check(changes)).description).toBeUndefined()
 })
 
+test.each<[string, Entries, DivertedCallOptions, boolean]>([
+  ['nothing else calls it', {}, {}, false],
+  ['the root calls it', { 'main.tf': call('./examples/a') }, {}, true],
+  ['another module calls it', { 'modules/tags/main.tf': call('../../examples/a/net') }, {}, true],
+  ['the root may call anything', { 'main.tf': VARIABLE_SOURCE }, {}, true],
+  ["the module's location names that example", {}, { subdirectory: 'examples/a' }, true],
+])('a diverted call in an example counts only if the package uses it: %s', async (_, changes, options, counts) => {
+  const example = {
+    'main.tf': '',
+    'modules/net': undefined,
+    'examples/a/main.tf': call('./net'),
+    'examples/a/net': { link: '../../vendor/net' },
+    'examples/a/tags/main.tf': '',
+    [MAIN]: call('../tags'),
+  }
+  expect((await check({ ...example, ...changes }, options)).description !== undefined).toBe(counts)
+})
+
 test("accepts the calls of a link that the module's location names, because clients do not resolve it", async () => {
   expect((await check({ [MAIN]: call('../tags') }, { subdirectory: 'modules/net' })).description).toBeUndefined()
 })

@@ -174,6 +174,11 @@ describe('path and commands have the members of Terragrunt 1.3', () => {
       '/repo/app,,/repo/root.hcl,/repo/x/a.hcl',
     ],
     ['a stack', passes(ALL), ',/repo/live,,'],
+    [
+      'a file that a stack includes',
+      { ...passes(ALL), [STACK]: block('include "a"', 'path = "../x/a.hcl"'), 'x/a.hcl': passes(ALL)[STACK] },
+      ',/repo/live,/repo/x/a.hcl,',
+    ],
     ['a file that a stack reads', { ...passes(READ), 'x/a.hcl': local }, ',/repo/live,,/repo/x/a.hcl'],
     [
       'a stack that a unit reads',

@@ -15,7 +15,7 @@ import {
 import { trackRunnerVariables } from '../runner-variables.ts'
 import { chargeScan, pauseScan, SCAN_STEPS } from '../scan-budget.ts'
 import { joinSourceTreePath, type SourceDirectory } from '../source-tree.ts'
-import { asHclString, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
+import { asHclString, getHclMemberOrNull, HclNotConstantError, lazyHclValue, tryEvaluateHcl } from '../value.ts'
 import { expandStackBlock, type StackBlockInstance } from './expansion.ts'
 import type { TerragruntFile } from './file.ts'
 import { findKeptLockFile, keepLockFile, mayEmptyDestination, scanLockFilesAtOtherPaths } from './kept-lock-file.ts'
@@ -90,7 +90,10 @@ async function listBlocks(file: TerragruntFile, stack: OpenStack, scan: Requirem
   const included = file.includes.flatMap((block) => {
     const location = createRequirementLocation({ ...directory, path: file.path }, block.line, scan)
     const other = evaluatePlacement('the include block', location, stack, scan, () => file.included(block))
-    return other === undefined ? [] : [{ path: other.path, body: other.body, scope: file.scope }]
+    if (other === undefined) return []
+    // Its blocks see the names of the stack, except that `path` also has `include`.
+    const names = new Map(file.scope.names).set('path', () => getHclMemberOrNull(other.scope.names, 'path'))
+    return [{ path: other.path, body: other.body, scope: { ...file.scope, names } }]
   })
   const auto = await openTerragruntFile(directory, 'terragruntStackAutoinclude', scan, generated)
   const blocksOf = (layers: readonly TerragruntConfigLayer[]) =>
