@@ -162,7 +162,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
   test('tfr:/// sources bypass the mirror and are reported if an unknown version decides their registry', async () => {
     expect(await compare(RUN_ALL, LIVE, await reportVersion('latest'))).toMatchObject({
       code: 0,
-      summary: expect.stringContaining('tfr:/// (exec cannot tell which client'),
+      summary: expect.stringMatching(/tfr:\/\/\/ \(exec cannot tell .* reports no version/),
     })
   })
 
