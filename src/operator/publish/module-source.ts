@@ -3,7 +3,7 @@ import { lstat, mkdtemp, open, readdir, readlink, rm, stat } from 'node:fs/promi
 import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { isTfOrTofuFile } from '../../terraform/hcl/module-check.ts'
-import { assertModuleDepth, type FileOrLinkEntry } from '../../terraform/module-archive/tree-links.ts'
+import { assertModuleDepth, type FileOrLinkEntry } from '../../terraform/module-archive/entry-tree.ts'
 import { unpackModuleArchive } from '../../terraform/module-archive/unpack.ts'
 import { findModuleWrapperDirectory, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'
 import { type FileToPublish, wrapFileReadError } from './release.ts'

@@ -3,11 +3,9 @@ import { createReadStream } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { fallbackIfFileMissing } from '../../base/files/storage-error.ts'
-import {
-  type FileOrLinkEntry,
-  invalidModuleError,
-  resolveModuleTreeLinks,
-} from '../../terraform/module-archive/tree-links.ts'
+import type { FileOrLinkEntry } from '../../terraform/module-archive/entry-tree.ts'
+import { invalidModuleError } from '../../terraform/module-archive/invalid-module.ts'
+import { resolveModuleTreeLinks } from '../../terraform/module-archive/tree-links.ts'
 import { stripTopFromDirectoryLinks } from '../../terraform/protocol/directory-links.ts'
 import { computeStreamSha256 } from '../../terraform/protocol/package-hash.ts'
 import { findModuleWrapperDirectory, isStateFile, isStateOrToolFile } from '../../terraform/protocol/release-files.ts'

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
+import type { FileOrLinkEntry } from './entry-tree.ts'
+import { invalidModuleError } from './invalid-module.ts'
 
 /** Decodes one name of a path, which has one character for each byte. */
 type NameDecoder = (raw: string) => string

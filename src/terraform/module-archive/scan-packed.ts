@@ -4,9 +4,9 @@ import { open, stat } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
 import { crc32, createInflateRaw } from 'node:zlib'
 import { packTar, readTarEntries, type TarInputFile } from '../../base/files/tar.ts'
+import { assertModulePath } from './entry-tree.ts'
 import { getPackedFileMode } from './module-tree.ts'
 import { assertUnpackedSize, type ModuleUnpackLimits } from './spool.ts'
-import { assertModulePath } from './tree-links.ts'
 import type { UnpackedModuleArchive } from './unpack-tar.ts'
 
 /** Without optional fields, some of which zlib accepts and clients reject. */

@@ -1,8 +1,8 @@
 import type { ByteReader } from '../../base/files/byte-reader.ts'
 import { TAR_BLOCK_BYTES } from '../../base/files/tar.ts'
 import { quoteRawName } from './entry-names.ts'
+import { invalidModuleError } from './invalid-module.ts'
 import { type ModuleTarHeader, parseTarDecimal, readTarBytes, TAR_TYPES } from './tar-header.ts'
-import { invalidModuleError } from './tree-links.ts'
 
 /** A file whose holes, which read as zeros, are not stored. */
 export interface SparseFile {

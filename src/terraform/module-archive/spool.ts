@@ -1,6 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { isDecompressionBomb, MAX_COMPRESSION_RATIO } from '../../base/files/expansion-limit.ts'
-import { invalidModuleError } from './tree-links.ts'
+import { invalidModuleError } from './invalid-module.ts'
 
 export interface UnpackSpoolFileOffset {
   readonly offset: number

@@ -8,10 +8,11 @@ import { padToTarBlocks, TAR_BLOCK_BYTES, TAR_HEADER_WINDOW_BYTES } from '../../
 import type { DetectedArchiveFormat } from './archive-format.ts'
 import { decompressBzip2File } from './bzip2-blocks.ts'
 import { quoteRawName } from './entry-names.ts'
+import type { FileOrLinkEntry } from './entry-tree.ts'
+import { invalidModuleError } from './invalid-module.ts'
 import { findSparseFile, restoreSparseFile } from './sparse-file.ts'
 import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
 import { type ModuleTarHeader, readModuleTarHeader, readTarBytes, streamTarBytes, TAR_TYPES } from './tar-header.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 export interface UnpackedModuleArchive {
   readonly entries: FileOrLinkEntry<UnpackSpoolFileOffset>[]

@@ -1,7 +1,7 @@
 import { ResourceBudget } from '../../base/concurrency/resource-budget.ts'
 import { StoppableThread } from '../../base/concurrency/stoppable-thread.ts'
 import { toOwnCodeMissingError } from '../../base/runtime/own-code-files.ts'
-import { invalidModuleError } from './tree-links.ts'
+import { invalidModuleError } from './invalid-module.ts'
 import type { ModuleArchiveUnpackTask } from './unpack.ts'
 import type { UnpackedModuleArchive } from './unpack-tar.ts'
 

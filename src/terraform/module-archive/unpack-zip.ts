@@ -2,8 +2,9 @@ import { open } from 'node:fs/promises'
 import { crc32 } from 'node:zlib'
 import { type ZipEntry, ZipReader } from '../../base/files/zip.ts'
 import { quoteRawName } from './entry-names.ts'
+import type { FileOrLinkEntry } from './entry-tree.ts'
+import { invalidModuleError } from './invalid-module.ts'
 import type { ModuleUnpackLimits, UnpackSpoolFile, UnpackSpoolFileOffset } from './spool.ts'
-import { type FileOrLinkEntry, invalidModuleError } from './tree-links.ts'
 
 const UNIX = 3
 const FILE_TYPE = 0o170000

@@ -2,7 +2,8 @@ import { Readable } from 'node:stream'
 import { expect, test } from 'vitest'
 import { type DivertedCallOptions, describeDivertedCall } from '../../../src/terraform/hcl/linked-calls.ts'
 import { ScanBudget } from '../../../src/terraform/hcl/scan-budget.ts'
-import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
+import type { FileOrLinkEntry } from '../../../src/terraform/module-archive/entry-tree.ts'
+import { resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
 
 /** Undefined removes an entry of `LAYOUT`. */
 type Entries = Record<string, string | { link: string } | undefined>

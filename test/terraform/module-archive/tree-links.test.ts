@@ -1,7 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
+import type { FileOrLinkEntry } from '../../../src/terraform/module-archive/entry-tree.ts'
+import { resolveModuleTreeLinks } from '../../../src/terraform/module-archive/tree-links.ts'
 import { followDirectoryLinks } from '../../../src/terraform/protocol/directory-links.ts'
 import { catchMirrorError, resultOrMirrorError } from '../protocol/parser-assertions.ts'
 

@@ -3,12 +3,13 @@ import { toStorageError } from '../../../base/files/storage-error.ts'
 import { getOrCompute } from '../../../base/get-or-compute.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
+import { invalidModuleError } from '../../../terraform/module-archive/invalid-module.ts'
 import type {
   ModuleFileTree,
   ModuleFileTreeEntry,
   ModuleSizeLimits,
 } from '../../../terraform/module-archive/module-tree.ts'
-import { invalidModuleError, type LinkFreeModuleTree } from '../../../terraform/module-archive/tree-links.ts'
+import type { LinkFreeModuleTree } from '../../../terraform/module-archive/tree-links.ts'
 import type { FetchedRepository, GitBlobLocation } from './git-tree-fetch.ts'
 import type { ConvertedFile } from './git-work-tree.ts'
 

@@ -1,4 +1,5 @@
-import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
+import type { FileOrLinkEntry } from '../../../terraform/module-archive/entry-tree.ts'
+import { invalidModuleError } from '../../../terraform/module-archive/invalid-module.ts'
 import {
   type GitCommandOptions,
   type GitEnvironment,

@@ -2,8 +2,9 @@ import { posix } from 'node:path'
 import { isMissingRefError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
+import type { FileOrLinkEntry } from '../../../terraform/module-archive/entry-tree.ts'
+import { invalidModuleError } from '../../../terraform/module-archive/invalid-module.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FileOrLinkEntry, invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
 import {
   type GitModuleSource,
   parseRemoteModuleSource,

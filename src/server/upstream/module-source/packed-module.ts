@@ -1,7 +1,7 @@
 import { open } from 'node:fs/promises'
+import { invalidModuleError } from '../../../terraform/module-archive/invalid-module.ts'
 import type { ModuleFileTree } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAllBytes } from '../../../terraform/module-archive/spool.ts'
-import { invalidModuleError } from '../../../terraform/module-archive/tree-links.ts'
 import { type ModuleUnpackParts, type ReceivedModuleArchive, unpackModuleTree } from './unpacked-tree.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */

@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
+import type { FileOrLinkEntry } from '../../../terraform/module-archive/entry-tree.ts'
 import type { ModuleSizeLimits } from '../../../terraform/module-archive/module-tree.ts'
-import { type FileOrLinkEntry, resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
+import { resolveModuleTreeLinks } from '../../../terraform/module-archive/tree-links.ts'
 import { GitObjectReader } from '../git/git-object-reader.ts'
 import type { CommitTree } from '../git-repository-store.ts'
 import { createOfflineGitEnvironment } from './local-git.ts'

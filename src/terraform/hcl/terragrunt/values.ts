@@ -1,6 +1,6 @@
 import { createLazyHclObject, EMPTY_EVALUATION_SCOPE, evaluateExpression } from '../evaluation.ts'
 import { getBlocksOfType, type HclBlock, type HclBody } from '../hcl-body.ts'
-import { getSourceTreeParentPath, joinSourceTreePath } from '../source-tree.ts'
+import { getSourceTreeParentPath, joinSourceTreePath, type SourceTree } from '../source-tree.ts'
 import { assertHclInputIsNeeded } from '../unread-members.ts'
 import {
   asHclBoolean,
@@ -27,11 +27,13 @@ const NO_VALUES_REMEDY =
 export class TerragruntFileValues {
   readonly #file: TerragruntConfigLayer
   readonly #context: TerragruntContext
+  readonly #tree: SourceTree
   readonly #directory: string
 
   constructor(file: TerragruntConfigLayer, context: TerragruntContext) {
     this.#file = file
     this.#context = context
+    this.#tree = context.directory.tree
     this.#directory = getSourceTreeParentPath(file.path)
     // A remote module may be the first to need a value. The command must have looked for these files by then.
     for (const name of [TERRAGRUNT_VALUES_FILE, ...DECLARING_FILES]) this.#has(name)
@@ -72,21 +74,16 @@ export class TerragruntFileValues {
 
   /** Undefined if that is unknown. Of a package, only the listing says that a file is missing. */
   #has(name: string): boolean | undefined {
-    const {
-      listing,
-      directory: { tree },
-    } = this.#context
+    const { listing } = this.#context
     if (listing.directory === this.#directory) return listing.names.includes(name)
-    return tree.files.exists?.(joinSourceTreePath(this.#directory, name))
+    return this.#tree.files.exists?.(joinSourceTreePath(this.#directory, name))
   }
 
   /** Undefined if the directory has no such file. */
   #parse(name: string): HclBody | undefined {
     if (this.#has(name) === false) return undefined
-    const {
-      listing,
-      directory: { tree },
-    } = this.#context
+    const { listing } = this.#context
+    const tree = this.#tree
     const path = joinSourceTreePath(this.#directory, name)
     if (listing.directory !== this.#directory) {
       assertHclInputIsNeeded()

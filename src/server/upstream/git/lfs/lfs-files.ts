@@ -1,12 +1,12 @@
 import { createReadStream } from 'node:fs'
 import { join } from 'node:path'
 import { toStorageError } from '../../../../base/files/storage-error.ts'
+import { invalidModuleError } from '../../../../terraform/module-archive/invalid-module.ts'
 import type {
   ModuleFileTree,
   ModuleFileTreeEntry,
   ModuleSizeLimits,
 } from '../../../../terraform/module-archive/module-tree.ts'
-import { invalidModuleError } from '../../../../terraform/module-archive/tree-links.ts'
 import { invalidUpstreamResponseError } from '../../http/upstream-errors.ts'
 import type { TempWorkspace } from '../../workspace.ts'
 import type { CheckoutPointer } from './checkout-pointers.ts'
