@@ -2,7 +2,9 @@ import { freePort } from '../fixtures/free-port.ts'
 import { createOriginSigningKey } from '../fixtures/origin/origin-key.ts'
 import { registryCliConfig } from '../fixtures/registry-client.ts'
 import { CURRENT_PLATFORM, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { GIT_FAILURE_SCENARIOS } from './git-failure-scenarios.ts'
 import { MODULE_FAILURE_SCENARIOS } from './module-failure-scenarios.ts'
+import { POLICY_FAILURE_SCENARIOS } from './policy-failure-scenarios.ts'
 import {
   EXAMPLE_REGISTRY_HOST,
   type FailureScenario,
@@ -17,11 +19,14 @@ import {
 const airGappedEnv = ({ brokenServers }: TroubleshootingSetup) => ({
   HTTPS_PROXY: new URL(brokenServers.hangsUp).origin,
 })
+const OWN = [CURRENT_PLATFORM]
 const OTHER_PLATFORM = CURRENT_PLATFORM === 'darwin_arm64' ? 'linux_amd64' : 'darwin_arm64'
 
 /** Everything that docs/troubleshooting.md explains, by the name in its row there. */
 export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
   ...MODULE_FAILURE_SCENARIOS,
+  ...GIT_FAILURE_SCENARIOS,
+  ...POLICY_FAILURE_SCENARIOS,
   'unknown-authority': ({ origin }) => ({ caPem: origin.key.asciiArmor }),
   'expired-certificate': ({ brokenServers }) => ({ url: brokenServers.expired }),
   'wrong-clock': ({ brokenServers }) => ({ url: brokenServers.notYetValid }),
@@ -38,13 +43,14 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
   'two-installation-blocks': ({ mirror }) => ({ cliConfig: networkMirrorConfig(mirror.baseUrl).repeat(2) }),
   'sign-in-page': ({ brokenServers }) => ({ url: brokenServers.html }),
   'media-type': ({ brokenServers }) => ({ url: brokenServers.plainText }),
-  'token-missing': ({ guarded }) => ({ url: guarded.baseUrl }),
-  'module-token-missing': ({ guarded }, source) => ({ url: guarded.baseUrl, module: { source: `${source}/aws` } }),
-  'module-token-unknown': ({ guarded }, source) => ({
-    url: guarded.baseUrl,
+  'token-missing': () => ({ token: null }),
+  'module-token-missing': (_, source) => ({ token: null, module: { source: `${source}/aws` } }),
+  'module-token-unknown': (_, source) => ({
     module: { source: `${source}/aws` },
     env: { TF_TOKEN_registry_acme_example: 'of-the-registry' },
   }),
+  'module-token-revoked': (_, source) => ({ token: 'revoked', module: { source: `${source}/aws` } }),
+  'module-token-expired': (_, source) => ({ token: 'expired', module: { source: `${source}/aws` } }),
   'credentials-wanted': ({ brokenServers }) => ({ url: brokenServers.login }),
   'front-forbids': ({ brokenServers }) => ({ url: brokenServers.forbidden }),
   'archive-altered': ({ brokenServers }) => ({ url: brokenServers.altered }),
@@ -64,6 +70,10 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
     return {}
   },
   'port-in-address': () => ({ source: `${EXAMPLE_REGISTRY_HOST}:8443/acme/widget` }),
+  'backend-hidden': ({ mirror }) => ({
+    cliConfig: registryCliConfig(mirror.url, EXAMPLE_REGISTRY_HOST),
+    mainTf: `terraform {\n  cloud {\n    hostname = "${EXAMPLE_REGISTRY_HOST}"\n    organization = "acme"\n    workspaces { name = "net" }\n  }\n}\n`,
+  }),
   'sealed-not-cached': ({ sealed }) => ({ url: sealed.baseUrl }),
 
   'origin-down': (setup, source) => {
@@ -110,8 +120,16 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
     return {}
   },
   'disk-full': async (setup, source) => {
-    await setup.origin.publish({ provider: source, version: '1.0.0' })
-    return { url: setup.full.baseUrl }
+    await setup.origin.publish({ provider: source, version: '1.0.0', platforms: OWN, archiveBytes: 2_000_000 })
+    return {}
+  },
+  'too-large': async (setup, source) => {
+    await setup.origin.publish({ provider: source, version: '1.0.0', platforms: OWN, archiveBytes: 4_000_000 })
+    return {}
+  },
+  'checksums-invalid': async (setup, source) => {
+    await setup.origin.publish({ provider: source, version: '1.0.0', sums: () => 'not a list of checksums\n' })
+    return {}
   },
 
   'incomplete-lock': async (setup, source) => {

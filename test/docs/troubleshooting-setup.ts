@@ -3,8 +3,6 @@ import { writeFile } from 'node:fs/promises'
 import { createServer, type Server } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { MirrorError } from '../../src/base/errors.ts'
-import type { BlobStore } from '../../src/server/store/blob-store.ts'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import {
   formatModuleCalls,
@@ -15,8 +13,9 @@ import {
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createZipArchive } from '../fixtures/origin/provider-archive.ts'
 import { fileReply } from '../fixtures/origin/reply.ts'
-import { createWorkspace, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { createWorkspace, credentialsConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { createTestCa, type TestCa } from '../fixtures/tls-fixture.ts'
+import { createTokenConfig, getTestToken } from '../server/access/two-teams.ts'
 import { createTempDirectory } from '../server/store/temp-directory.ts'
 
 /** The registry that the page's examples are about. */
@@ -31,18 +30,42 @@ export const UNTRUSTED_HOST = 'untrusted.acme.example'
 /** A module with the versions 1.0.0 and 1.1.0. The sealed mirror has cached only the first. */
 export const SEALED_MIRROR_MODULE = `${EXAMPLE_REGISTRY_HOST}/acme/module-sealed/aws`
 
-const DAY_MS = 86_400_000
+/** The version of every item that the global policy bans. */
+export const BANNED_VERSION = '1.5.0'
+/** The version of every item that only the policy of the token `payments` hides. */
+export const TEAM_HIDDEN_VERSION = '3.0.0'
 
-/** The servers that all scenarios share: an origin, several mirrors of it, and broken servers. */
+const DAY_MS = 86_400_000
+const EVERYTHING = { providers: {}, modules: {}, git: {} }
+const hideEverywhere = (version: string) => ({ '*/acme/*': `!= ${version}`, '*/acme/*/*': `!= ${version}` })
+const ACCESS = {
+  auth: {
+    tokens: {
+      ci: createTokenConfig('ci', { policy: 'all' }),
+      payments: createTokenConfig('payments', { policy: 'payments' }),
+      revoked: createTokenConfig('revoked', { revoked: true }),
+      expired: createTokenConfig('expired', { policy: 'all', expires: '2020-01-01' }),
+    },
+  },
+  policy: {
+    providers: { exclude: ['*/acme/provider-banned'] },
+    modules: { exclude: ['*/acme/module-banned/*'] },
+    git: { exclude: ['*/git/acme/git-banned'] },
+    versions: hideEverywhere(BANNED_VERSION),
+    minimumAgeFor: { '*/acme/version-too-new 2.0.0': '3d' },
+    ageFromFirstSeen: true,
+  },
+  policies: { all: EVERYTHING, payments: { ...EVERYTHING, versions: hideEverywhere(TEAM_HIDDEN_VERSION) } },
+  admin: { tokens: { oncall: createTokenConfig('oncall', { role: 'read' }) } },
+}
+
+/** The servers that all scenarios share: an origin, its mirrors, and broken servers. */
 export interface TroubleshootingSetup extends AsyncDisposable {
   readonly origin: TestOrigin
+  /** Needs a token, has policies, and has no room for an archive of 2 MB. */
   readonly mirror: TestMirror
   /** Sealed, and empty except for one version of `SEALED_MIRROR_MODULE`. */
   readonly sealed: TestMirror
-  /** No archive fits on its disk. */
-  readonly full: TestMirror
-  /** Needs a token. */
-  readonly guarded: TestMirror
   /** Uses plain http, and queries the origin for every version list. */
   readonly plain: TestMirror
   /** Base URLs of servers that are not mirrors, by their defect. */
@@ -77,21 +100,25 @@ export async function startTroubleshootingSetup(): Promise<TroubleshootingSetup>
     const log = { format: 'text', level: 'info' }
     return opened.use(await startMirror({ origin, config: { log, upstream: { retries: 0 }, ...config }, ...more }))
   }
-  const mirror = await start({ origins: { [UNTRUSTED_HOST]: { address: origin.address } } })
-  const sealed = await start({ mode: 'sealed' }, { directory: await prepareCachedModule(opened, origin) })
-  const full = await start({}, { wrapBlobs: withoutSpace })
-  const guarded = await start({ auth: {} })
+  const mirror = await start({
+    ...ACCESS,
+    origins: { [UNTRUSTED_HOST]: { address: origin.address } },
+    archives: { maxSize: '1MB', maxArchiveSize: '3MB' },
+    git: { [EXAMPLE_REGISTRY_HOST]: { include: ['git/acme/git-*'], address: origin.address } },
+    hosts: { [EXAMPLE_REGISTRY_HOST]: { caFile: './origin-ca.pem' } },
+  })
+  await writeFile(join(mirror.directory, 'mirror-ca.pem'), mirror.caPem)
+  const directory = await prepareCachedModule(opened, origin)
+  const sealed = await start({ ...ACCESS, mode: 'sealed' }, { directory })
   const plain = await start({ listen: { port: 0, tls: 'off' }, freshness: { versions: '0s' } })
   const brokenServers = {} as Record<BrokenServerKind, string>
   for (const kind of BROKEN_SERVER_KINDS) brokenServers[kind] = await startBrokenServer(kind, { authority: ca, opened })
-  const mirrors = [mirror, sealed, full, guarded, plain]
+  const mirrors = [mirror, sealed, plain]
   const resources = opened.move()
   return {
     origin,
     mirror,
     sealed,
-    full,
-    guarded,
     plain,
     brokenServers,
     opened: resources,
@@ -133,9 +160,13 @@ export interface ScenarioClientOptions {
   readonly url?: string
   /** Replaces the default CLI configuration. */
   readonly cliConfig?: string
+  /** The name of the client's token, or null for none. Default: `ci`. */
+  readonly token?: string | null
   /** Default: all CAs of the setup. */
   readonly caPem?: string
   readonly env?: Readonly<Record<string, string>>
+  /** Replaces the configuration. */
+  readonly mainTf?: string
   /** Text of a lock file to begin with. */
   readonly lockFile?: string
   /** Commands, one after the other; default `init`. */
@@ -144,32 +175,26 @@ export interface ScenarioClientOptions {
 
 /** Runs the real CLI and returns its output. */
 export async function runScenarioClient(setup: TroubleshootingSetup, options: ScenarioClientOptions): Promise<string> {
-  const { source, module, version, url = setup.mirror.baseUrl, commands = [['init']] } = options
+  const { source, module, version, url = setup.mirror.baseUrl, commands = [['init']], token = 'ci' } = options
   const base = url.replace(/providers\/$/, '')
+  const defaultConfig = module ? recommendedCliConfig(base, EXAMPLE_REGISTRY_HOST) : networkMirrorConfig(url)
+  const hosts = token === null ? [] : [new URL(url).host, EXAMPLE_REGISTRY_HOST]
+  const credentials = hosts.map((host) => credentialsConfig(host, getTestToken(token ?? '')))
   await using workspace = await createWorkspace({
     providers: module ? {} : { widget: { source, ...(version === undefined ? {} : { version }) } },
-    cliConfig:
-      options.cliConfig ?? (module ? recommendedCliConfig(base, EXAMPLE_REGISTRY_HOST) : networkMirrorConfig(url)),
+    cliConfig: [options.cliConfig ?? defaultConfig, ...credentials].join(''),
     caPem: options.caPem ?? setup.caPem,
     env: options.env ?? {},
   })
-  if (module !== undefined) await writeFile(join(workspace.dir, 'main.tf'), formatModuleCalls({ net: module }))
+  const mainTf = module ? formatModuleCalls({ net: module }) : options.mainTf
+  if (mainTf !== undefined) await writeFile(join(workspace.dir, 'main.tf'), mainTf)
   if (options.lockFile !== undefined) await writeFile(join(workspace.dir, '.terraform.lock.hcl'), options.lockFile)
   let output = ''
-  for (const args of commands) output += (await workspace.run(args)).output
+  for (const args of commands) {
+    const { stdout, stderr } = await workspace.run(args)
+    output += stdout + stderr
+  }
   return output.replaceAll(join(workspace.dir, '..'), '/home/you')
-}
-
-/** Archives use `create`, and checksums and signatures use `put`, so this disk is full only for archives. */
-function withoutSpace(blobs: BlobStore): BlobStore {
-  const full = () => new MirrorError('STORAGE_FULL', 'Cannot write: the disk is full.', { operation: 'write' })
-  return new Proxy(blobs, {
-    get(target, name) {
-      if (name === 'create') return () => Promise.reject(full())
-      const member: unknown = Reflect.get(target, name)
-      return typeof member === 'function' ? member.bind(target) : member
-    },
-  })
 }
 
 interface BrokenServerParts {
