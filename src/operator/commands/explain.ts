@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { describeVerificationMethod } from '../../admin-api/authentication-text.ts'
-import { type ExplainFinding, ExplainResult } from '../../admin-api/explain.ts'
+import { type ExplainFinding, ExplainResult, REQUEST_ID_PATTERN } from '../../admin-api/explain.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminCommandOptions, addAdminOptions, createAdminClient } from '../api/options.ts'
@@ -23,24 +23,33 @@ const EXAMPLES = [
   'terramirror explain hashicorp/aws --policy payments  what a team can use',
   'terramirror explain terraform-aws-modules/vpc/aws 5.1.0 --json',
   'terramirror explain git::https://github.com/acme/net v1.0.0',
+  'terramirror explain 0b7c6c1e-5d2a-4f39-9a41-7e3d2c8f6b10  why that request failed',
 ]
 
 /** `terramirror explain`: why clients see what they see, with the facts behind it. Contacts no origin. */
 export function defineExplainCommand(command: Command): void {
   command.option('--policy <name>', 'also apply this named policy')
-  addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES, NOTES).action(
-    (args: string[], options: Options) => explain(command, args, options),
-  )
+  addAdminOptions(
+    command.argument('<item...>', 'ADDRESS [VERSION], or the ID of a request that failed'),
+    EXAMPLES,
+    NOTES,
+  ).action((args: string[], options: Options) => explain(command, args, options))
 }
 
 async function explain(command: Command, args: readonly string[], options: Options): Promise<void> {
-  const query = { ...(parseRepositoryArgument(args) ?? parseAddressAndVersion(args)), policy: options.policy }
+  const subject = parseRequestId(args) ?? parseRepositoryArgument(args) ?? parseAddressAndVersion(args)
+  const query = { ...subject, policy: options.policy }
   const client = await createAdminClient(command, options)
   await checkRepositoryArgument(client, args)
   const explanation = await client.request({ path: ['explain'], query, schema: ExplainResult })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
-  if (explanation.findings.some(({ code }) => code === 'ORIGIN_NOT_ALLOWED'))
-    await suggestRepository(client, query.address)
+  const isUnserved = explanation.findings.some(({ code }) => code === 'ORIGIN_NOT_ALLOWED')
+  if (isUnserved && 'address' in subject) await suggestRepository(client, subject.address)
+}
+
+function parseRequestId(args: readonly string[]): { requestId: string } | undefined {
+  const requestId = args.join(' ').toLowerCase()
+  return REQUEST_ID_PATTERN.exec(requestId)?.[0] === requestId ? { requestId } : undefined
 }
 
 function parseAddressAndVersion(args: readonly string[]): { address: string; version: string | undefined } {
@@ -55,7 +64,7 @@ function formatExplanation({ address, version, summary, findings: all }: Explain
   const width = Math.max(0, ...findings.map(({ about }) => about.length))
   const name = version === null ? address : `${address} ${version}`
   const lines = findings.flatMap((finding) => formatFinding(finding, width))
-  return [name, summary, ...(lines.length === 0 ? [] : ['', ...lines])]
+  return [...(name === '' ? [] : [name]), summary, ...(lines.length === 0 ? [] : ['', ...lines])]
 }
 
 /** Merges findings that are identical for several platforms, and shows each authentication only once. */

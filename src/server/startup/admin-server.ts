@@ -1,6 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
+import { PROJECT_ROOT_URL } from '../../base/runtime/project-root.ts'
 import { isWildcardBindAddress } from '../../base/tls/certificate-names.ts'
 import type { ServerCertificateSource } from '../../base/tls/server-certificate-source.ts'
 import type { AdminConfig } from '../../config/admin-schema.ts'
@@ -16,6 +17,7 @@ import { getRequestOperator, OperatorAuthenticator } from '../admin/operators.ts
 import { createRequestListener, findMaliciousRequestTargetError } from '../http/request-listener.ts'
 import type { HonoNodeEnv } from '../http/requests/request-log-context.ts'
 import { sendMetrics } from '../http/routes/health-routes.ts'
+import { InstalledManual } from '../http/routes/manual.ts'
 import { formatListenerUrl, type HttpListenerOptions, openHttpListener } from '../listener/listener.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { loadOrCreateAdminToken } from './admin-token.ts'
@@ -69,6 +71,8 @@ export async function openAdminServer(
   })
   const consoleApp = loadOnFirstRequest(ready, async () => {
     const { createConsoleApp } = await import('../ui/console/console-app.ts')
+    const { readKnownErrors } = await import('../ui/console/known-errors.ts')
+    const knownErrors = await readKnownErrors(await InstalledManual.open(PROJECT_ROOT_URL))
     const signIn = {
       browserLogin: () => access.browserLogin,
       sessionKeys: fleet?.sessionKeys,
@@ -76,7 +80,7 @@ export async function openAdminServer(
     }
     const mirrorListener = { port: options.getMirrorPort(), secure: identity !== undefined }
     const findMirrorUrl = (hostname: string) => findMirrorUrlForBrowser(mirror.config, mirrorListener, hostname)
-    return createConsoleApp({ ...parts, ...signIn, operations, catalog, defaultOrigin, findMirrorUrl })
+    return createConsoleApp({ ...parts, ...signIn, operations, catalog, knownErrors, defaultOrigin, findMirrorUrl })
   })
   // They are separate apps, so a console session never grants access to the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)

@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from 'node:util'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { parseClientError } from '../../../src/server/ui/console/client-error.ts'
+import { parseClientErrors } from '../../../src/server/ui/console/client-error.ts'
 import { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { type InProcessTestMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
@@ -45,7 +45,7 @@ const getOutput = (name: keyof typeof PRINTED) => stripVTControlCharacters(PRINT
 
 /** The rows of the matching rejections, as in `acme/forged 1.0.0 SIGNATURE_INVALID`. */
 async function findRejections(text: string): Promise<string[]> {
-  const [section = ''] = /id="rejected-requests".*?<\/section>/s.exec((await search(text)).html) ?? []
+  const [section = ''] = /id="cause".*?<\/section>/s.exec((await search(text)).html) ?? []
   const rows = section.replaceAll('<wbr>', '').matchAll(/<th scope="row".*?(acme\/[^<]*|Access).*?<code>([A-Z_]+)</gs)
   return [...rows].map(([, item, code]) => `${item} ${code}`).sort()
 }
@@ -97,8 +97,7 @@ describe('searching the console for an error', () => {
     [/down/, ['acme/down UPSTREAM_STATUS']],
     [/secret/, ['acme/secret PROVIDER_NOT_FOUND']],
     [/sealed/, ['acme/fine NOT_CACHED']],
-    [/(?:host|mirror) revoked/, ['Access TOKEN_REVOKED', 'acme/fine NOT_CACHED']],
-    [/module revoked/, ['Access TOKEN_REVOKED']],
+    [/revoked/, ['Access TOKEN_REVOKED']],
     [/module 500/, ['acme/net/aws 1.0.0 UPSTREAM_STATUS']],
     [/tofu module absent/, ['acme/absent/aws MODULE_NOT_FOUND']],
     ...(HAS_GIT ? [[/git 500/, ['acme/broken UPSTREAM_STATUS']] as [RegExp, string[]]] : []),
@@ -127,7 +126,7 @@ describe('searching the console for an error', () => {
 
   test('an error without a match says so, and is not repeated, because it may contain a token', async () => {
     const { html, text } = await search(`Error: Get "https://mirror.test/t/${getTestToken('old')}/v1/": EOF`)
-    expect(text).toMatch(/No rejected request matches .* Recent rejections They may be unrelated/)
+    expect(text).toMatch(/The error is not recognized .* Other rejections They may be unrelated/)
     expect(html).not.toContain('planted')
   })
 
@@ -179,7 +178,10 @@ describe('searching the console for an error', () => {
     const known = [`${HOST}/acme/net`, `${HOST}/acme/net/aws`, `${GIT_HOST}/acme/net`, `git::https://${HOST}/acme/dns`]
     const noise = fc.string({ unit: fc.constantFrom(...'│ \n"[0m%/:.@?é\u001b') })
     const isFound = (address: string, before: string, after: string) =>
-      parseClientError(`${before} ${address}: ${after}`, known).addresses.join() === address
+      parseClientErrors(`${before} ${address}: ${after}`, {
+        addresses: known,
+        knownErrors: [],
+      })[0]?.addresses.join() === address
     fc.assert(fc.property(fc.constantFrom(...known), noise, noise, isFound), { seed: 1, numRuns: 500 })
   })
 })

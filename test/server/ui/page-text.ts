@@ -1,5 +1,5 @@
 /** Removes tags, and decodes entities. */
-function readable(text: string): string {
+export function readable(text: string): string {
   const entities: Record<string, string> = { lt: '<', gt: '>', quot: '"', '#39': "'", amp: '&' }
   return text.replaceAll(/<[^>]*>/g, '').replaceAll(/&(lt|gt|quot|#39|amp);/g, (_all, name) => entities[name] ?? '')
 }

@@ -1,4 +1,9 @@
-import { AUTHENTICATION_ERROR_CODES, isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import {
+  AUTHENTICATION_ERROR_CODES,
+  isMirrorError,
+  isNotFoundAtOriginError,
+  type MirrorError,
+} from '../../../base/errors.ts'
 import { getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { summarizeJwtError } from '../../../terraform/protocol/login.ts'
@@ -41,7 +46,9 @@ export function createRequestHistorySink(activity: ActivityRecorder): RequestHis
       const { caller, holder } = error.fields as { caller?: string; holder?: OidcTokenHolder }
       const request = toActivityRequest({ ...(caller && { caller }), ...holder, ...fields }, client)
       const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }
-      activity.rejected({ ...request, code: error.code, ...token, ...describeCause(error, holder), requestId })
+      const needed = { constraint: fields.constraint, platform: fields.platform }
+      const cause = describeCause(error, holder)
+      activity.rejected({ ...request, ...needed, code: error.code, ...token, ...cause, requestId })
     },
     repeated(response) {
       const kind = activity.recordsCallers && response.outcome !== 'negative' ? classify(response) : undefined
@@ -96,6 +103,8 @@ function describeCause(
 ): Pick<RejectedRequestSummary, 'message' | 'rule' | 'token'> {
   const { code, message, cause } = error
   if (cause instanceof HiddenByPolicy) return { message: `it is ${cause.message}`, rule: cause.rule }
+  // Under a policy, the caller is not told whether an item is missing or hidden.
+  if (isNotFoundAtOriginError(error) && isNotFoundAtOriginError(cause)) return { message: cause.message }
   const mismatch = code === 'TOKEN_REFUSED' && cause instanceof Error ? cause.message : ''
   const subject = holder?.subject ? `subject ${holder.subject}` : ''
   const token = [subject, mismatch.replaceAll(` for ${holder?.subject}`, '')].filter(Boolean).join(': ')

@@ -110,6 +110,11 @@ export function mapsToHttp404(error: unknown): error is MirrorError {
   return isMirrorError(error) && STATUS[error.code] === 404
 }
 
+/** Undefined if the text is not an error code. */
+export function findHttpStatusOfCode(text: string): number | undefined {
+  return Object.hasOwn(STATUS, text) ? STATUS[text as ErrorCode] : undefined
+}
+
 /** The JSON body of an error response. */
 export interface ErrorResponseBody {
   /** What happened, why, and what to do, for people. */

@@ -54,6 +54,9 @@ const RejectedRequestSummary = CallerItemUsageSummary.extend({
   message: z.string(),
   /** The rule of a policy that hides the item. */
   rule: z.string().optional(),
+  /** The version constraint or git ref that `exec` needed. */
+  constraint: z.string().optional(),
+  platform: z.string().optional(),
   /** Whose token was rejected, and why. Unlike `message`, it names the caller. */
   token: z.string().optional(),
   requestId: z.string(),

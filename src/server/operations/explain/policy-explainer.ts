@@ -18,6 +18,7 @@ import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
 import { formatNewestVersions } from '../kinds/explain-findings.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
+import { addNamedPolicies, isAboutAddress, type NamedPolicyViolations, violationToFinding } from './policy-findings.ts'
 
 export interface PolicyExplainerParts {
   /** The current view of each named policy, and under `undefined` that of the global policy. */
@@ -45,10 +46,18 @@ export class PolicyExplainer {
   }
 
   /**
-   * Extends an explanation with what a policy's callers see.
+   * Extends an explanation with what a policy's callers see. Without `policy`, it also names the policies that hide the
+   * item from their own callers.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
   async explain(explanation: ExplainResult, policy: string | undefined): Promise<ExplainResult> {
+    const applied = await this.#apply(explanation, policy)
+    if (policy !== undefined) return applied
+    const name = [applied.address, applied.version ?? ''].join(' ').trim()
+    return addNamedPolicies(applied, await this.#evaluateNamedPolicies(name))
+  }
+
+  async #apply(explanation: ExplainResult, policy: string | undefined): Promise<ExplainResult> {
     const filter = this.#filterOf(policy)
     if (filter === undefined) return explanation
     const { address, version, summary, findings } = explanation
@@ -73,7 +82,7 @@ export class PolicyExplainer {
     facts.push({ about: 'policy', verdict: 'ok', text: `${callers} may see it.` })
     if (!hasGitSourcePrefix(address)) {
       const item = parseFullItemAddress(address)
-      const known = (await this.#findVersions(item)).filter((each) => each === version)
+      const known = (await this.listKnownVersions(item)).filter((each) => each === version)
       facts.push(...(await explainUndated(filter, item, known)))
     }
     return { address, version, summary, findings: [...facts, ...findings] }
@@ -168,24 +177,25 @@ export class PolicyExplainer {
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
     const context = createInternalRequestContext()
-    const views = [...this.#parts.views()]
-    const evaluated = await Promise.all(
-      views.map(async ([policy, { filter }]) => {
-        const all = filter === undefined ? [] : await findViolations(filter, name, context)
-        const own = policy === undefined ? all : all.filter((each) => each.policy === `policies.${policy}`)
-        const isOutside = policy !== undefined && own.some(({ rule }) => rule === 'providers' || rule === 'modules')
-        return { policy, own, isOutside }
-      }),
-    )
-    const named = evaluated.filter(({ policy }) => policy !== undefined)
-    const warnings = evaluated
-      .flatMap(({ own, isOutside }) => (isOutside ? [] : own))
-      .map((violation) => {
-        const remedy = `; to release it now, add "${name}": 0s to ${violation.policy}.minimumAgeFor`
-        return `${name} ${describeViolationEffect(violation)}${violation.rule === 'minimumAge' ? remedy : ''}`
-      })
-    const isInNoPolicy = named.length > 0 && named.every(({ isOutside }) => isOutside)
+    const filter = this.#filterOf(undefined)
+    const global = filter === undefined ? [] : await findViolations(filter, name, context)
+    const named = await this.#evaluateNamedPolicies(name, context)
+    const inside = named.filter(({ violations }) => !violations.some(isAboutAddress))
+    const warnings = [...global, ...inside.flatMap(({ violations }) => violations)].map((violation) => {
+      const remedy = `; to release it now, add "${name}": 0s to ${violation.policy}.minimumAgeFor`
+      return `${name} ${describeViolationEffect(violation)}${violation.rule === 'minimumAge' ? remedy : ''}`
+    })
+    const isInNoPolicy = named.length > 0 && inside.length === 0
     return isInNoPolicy ? [...warnings, `no named policy includes ${address}`] : warnings
+  }
+
+  #evaluateNamedPolicies(name: string, context?: RequestContext): Promise<NamedPolicyViolations[]> {
+    const evaluated = this.#names().map(async (policy) => {
+      const filter = this.#filterOf(policy)
+      const all = filter === undefined ? [] : await findViolations(filter, name, context)
+      return { policy, violations: all.filter((each) => each.policy === `policies.${policy}`) }
+    })
+    return Promise.all(evaluated)
   }
 
   async #explainList(
@@ -194,7 +204,7 @@ export class PolicyExplainer {
     callers: string,
   ): Promise<{ hidesAll: boolean; facts: ExplainFinding[] }> {
     const item = parseFullItemAddress(address)
-    const evaluated = [...(await filter.evaluateVersions(item, await this.#findVersions(item)))]
+    const evaluated = [...(await filter.evaluateVersions(item, await this.listKnownVersions(item)))]
     const visible = evaluated
       .filter(([, violations]) => !violations.some(({ enforced }) => enforced))
       .map(([version]) => version)
@@ -218,7 +228,7 @@ export class PolicyExplainer {
   }
 
   /** The versions that are cached or in the last list of the origin, ascending. */
-  async #findVersions(item: ItemAddress): Promise<Version[]> {
+  async listKnownVersions(item: ItemAddress): Promise<Version[]> {
     const versions = dispatchByItemKind(this.#parts.kinds, item)
     const listed = getVersionsFromCachedList(await versions.peekList()) ?? []
     return sortVersions(new Set([...listed, ...(await versions.cachedVersions())]))
@@ -271,10 +281,4 @@ async function explainUndated(
 
 function describeViolationEffect(violation: PolicyViolation): string {
   return `${violation.enforced ? 'is' : 'would be'} hidden by ${formatPolicyViolation(violation)}`
-}
-
-function violationToFinding(violation: PolicyViolation, versions?: string): ExplainFinding {
-  const reason = `${formatPolicyViolation(violation)}${versions === undefined ? '' : ` (${versions})`}`
-  const text = violation.enforced ? reason : `It would be hidden by ${reason}`
-  return { about: 'policy', verdict: violation.enforced ? 'hidden' : 'ok', text: `${text}.` }
 }

@@ -32,7 +32,7 @@ export async function renderCallerPage(context: ConsolePageContext): Promise<Ren
     ? 'Its requests may have been dropped from the history.'
     : CALLERS_NOT_RECORDED_NOTICE
   const main = html`${renderPageHeading(name, 'The latest request of this caller for each item.')}
-${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
+${rejections.length > 0 && renderSection('Rejected requests', '', await renderRejectedRequestsTable(context, history, rejections, { isDetailed: true }))}
 ${requests || (rejections.length === 0 && renderEmptyState('No request is recorded', html`<p class="soft">${why}</p>`))}`
   return { title: name, tab: 'Usage', main }
 }

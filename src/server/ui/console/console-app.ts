@@ -30,6 +30,7 @@ import { CONSOLE_ITEM_ACTIONS } from './item-actions.ts'
 import { renderItemPage } from './item-page.ts'
 import { renderItemListPage } from './items-page.ts'
 import { cancelJobConsoleAction, renderJobListPage, renderJobPage } from './job-pages.ts'
+import type { KnownError } from './known-errors.ts'
 import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
@@ -67,6 +68,7 @@ const ACTIONS: Readonly<Record<string, ConsoleAction>> = {
 export interface ConsoleParts extends ConsoleSignInParts {
   readonly operations: AdminOperations
   readonly catalog: Catalog
+  readonly knownErrors: readonly KnownError[]
   readonly defaultOrigin: string
   /** Finds `ConsolePageContext.mirrorUrl` from the host name at which the browser reached the console. */
   readonly findMirrorUrl: (hostname: string) => string

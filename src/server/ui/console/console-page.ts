@@ -12,6 +12,7 @@ import { CONTENT_PAGE_CSS } from '../content-style.ts'
 import { type HtmlContent, renderBreakableName, renderErrorNotice } from '../elements.ts'
 import { renderBrandLink, renderMainNavigation, renderPageLayout } from '../layout.ts'
 import { LIVE_JOB_SCRIPT } from '../script.ts'
+import type { KnownError } from './known-errors.ts'
 
 /** An operator who is signed in to the console. */
 export interface ConsoleSession {
@@ -25,6 +26,7 @@ export interface ConsolePageContext extends Pick<CatalogOrManualPageRequest, 'ur
   readonly operations: AdminOperations
   readonly catalog: Catalog
   readonly audit: AuditLog
+  readonly knownErrors: readonly KnownError[]
   readonly operators: Pick<OperatorAuthenticator, 'describe'>
   /** The host that a name without one means. */
   readonly defaultOrigin: string

@@ -36,9 +36,11 @@ import { renderLogMessageAsHtml } from './message.ts'
 import { renderPolicyEditSection } from './policy-edit-section.ts'
 import { addRecordedVerificationFailure } from './recorded-failure.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
+import { listPolicyRemedies } from './remedies.ts'
 import { CALLERS_NOT_RECORDED_NOTICE, renderUsageCaveats, renderUsageHistoryTable } from './usage-page.ts'
 
 const MAX_CALLERS = 20
+const STATES = { bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const
 const REPOSITORY_FETCHES_NOTE = html`<p class="note">These callers fetched the repository. Git clones all of it, so the mirror does not know which ref a caller used, or whether its <code>init</code> then failed.</p>`
 
 /** Shows whether and why clients can use an item, who requested it, and what operators can do with it. */
@@ -50,9 +52,11 @@ export async function renderItemPage(context: ConsolePageContext): Promise<Rende
   const explanation = await operations.explain.explain(address, version, url.searchParams.get('policy') || undefined)
   const { history, failure } = await readConsoleActivityOrEmpty(context)
   const { summary, findings } = addRecordedVerificationFailure(explanation, subject, history)
-  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[
-    getWorstExplainFindingSeverity(findings)
-  ]
+  // The page of an address also lists the rules that hide only some of its versions. Those need no remedy.
+  const remedies = listPolicyRemedies(findings.filter(({ isPartial }) => version !== undefined || !isPartial))
+  const severity = getWorstExplainFindingSeverity(findings)
+  const isHiddenFromSome = remedies.length > 0 && severity !== 'bad'
+  const state = isHiddenFromSome ? 'warning' : STATES[severity]
   const title = [cached.path, version].join(' ').trim()
   const up =
     version === undefined ? cached.origin : html`<a href="${buildConsoleUrl('item', { q: address })}">${address}</a>`
@@ -64,14 +68,26 @@ export async function renderItemPage(context: ConsolePageContext): Promise<Rende
 <p>${renderStatusBadge(cached.items.length === 0 && state === 'good' ? 'open' : state, renderLogMessageAsHtml(summary.replace(name, 'It')))}</p></div></div>
 ${renderBucketFailureNotice(context.catalog)}
 ${renderSection('Why', `In the order that the mirror checks them${where}`, renderExplanationSteps(findings))}
+${
+  remedies.length > 0 &&
+  renderSection(
+    'What to do',
+    '',
+    remedies.map((remedy) => html`<p>${remedy}</p>`),
+  )
+}
 ${cached.items.length > 0 && renderSection('Cached', `${formatCountWithNoun(cached.items.length, 'archive')}, ${prettyBytes(cached.size)}`, archives(context, subject))}
-${failure ?? callers(context, subject, history)}
+${failure ?? (await callers(context, subject, history))}
 ${await renderOrErrorNotice(context, () => renderPolicyEditSection(context, subject))}
 ${hasWriteRole(context) && renderSection('Actions', 'Each action shows a preview first.', renderItemActionList(context, subject))}`
   return { title: stripDefaultOrigin(context, name), tab: 'Items', main }
 }
 
-function callers(context: ConsolePageContext, subject: ConsoleItem, history: ActivityHistory): HtmlMarkup {
+async function callers(
+  context: ConsolePageContext,
+  subject: ConsoleItem,
+  history: ActivityHistory,
+): Promise<HtmlMarkup> {
   const { activity } = context.operations
   const { address, version } = subject
   const rejections = history.rejections.filter((each) => isAboutItem(subject, each))
@@ -83,7 +99,7 @@ function callers(context: ConsolePageContext, subject: ConsoleItem, history: Act
   const fetchList = fetches.length === 0 ? none : renderUsageHistoryTable(context, fetches.slice(0, MAX_CALLERS))
   const scope = subject.kind === 'repository' && fetches.length > 0 && REPOSITORY_FETCHES_NOTE
   const caveats = activity.recordsCallers && renderUsageCaveats(context, coverage)
-  return html`${rejections.length > 0 && renderSection('Rejected requests', '', renderRejectedRequestsTable(context, rejections, { isDetailed: true }))}
+  return html`${rejections.length > 0 && renderSection('Rejected requests', '', await renderRejectedRequestsTable(context, history, rejections, { isDetailed: true }))}
 ${renderSection('Last fetched by', '', html`${fetchList}${more}${scope}${caveats}`)}`
 }
 

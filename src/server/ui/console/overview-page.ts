@@ -60,7 +60,8 @@ export async function renderOverviewPage(context: ConsolePageContext): Promise<R
   const countScope = isFleet && fleet === undefined && ' at this replica'
   const summary = html`${statistics.mode === 'sealed' && 'Sealed. '}Cached${countScope}: ${[...new Set(counts)].join(', ')}.${isFleet && ALERT_SCOPE}`
   const historyScope = isFleet && HISTORY_SCOPE
-  const rejectedRequests = failures.get('history') ?? html`${recentRejections(context, rejections)}${historyScope}`
+  const rejectedRequests =
+    failures.get('history') ?? (activity && html`${await recentRejections(context, activity)}${historyScope}`)
   const traffic =
     activity &&
     renderSection(
@@ -92,10 +93,10 @@ function renderAlert({ severity, title, text, link }: ConsoleAlert): HtmlMarkup 
   return html`<li><span class="${severity} square"></span><div><strong>${title}</strong><p>${renderLogMessageAsHtml(text)}</p></div>${button}</li>`
 }
 
-function recentRejections(context: ConsolePageContext, rejections: ActivityHistory['rejections']): HtmlMarkup {
-  const recent = rejections.filter(({ lastAt }) => context.now - lastAt < WEEK_MS)
+async function recentRejections(context: ConsolePageContext, history: ActivityHistory): Promise<HtmlMarkup> {
+  const recent = history.rejections.filter(({ lastAt }) => context.now - lastAt < WEEK_MS)
   if (recent.length === 0) return html`<p class="soft">No request was rejected.</p>`
-  return renderRejectedRequestsTable(context, recent)
+  return await renderRejectedRequestsTable(context, history, recent)
 }
 
 function bucket({

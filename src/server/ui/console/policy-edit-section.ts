@@ -5,13 +5,13 @@ import { type HtmlContent, renderSection } from '../elements.ts'
 import type { ConsoleItem } from './console-item.ts'
 import type { ConsolePageContext } from './console-page.ts'
 
-/** Shows the YAML that bans a version or releases it early. Empty unless the item is a served version. */
+/** Shows the YAML that bans a version or releases it early. Empty if there is nothing to paste. */
 export async function renderPolicyEditSection(
   { operations }: ConsolePageContext,
   { address, version }: ConsoleItem,
 ): Promise<HtmlContent> {
   const edits = version && (await operations.accessRules.proposeEdits(address, version))
-  if (edits === undefined) return false
+  if (edits === undefined || (edits.ban === 'exists' && edits.releases.length === 0)) return false
   const content = html`${edits.releases.map((edit) => showEdit('To release this version early', edit))}${showBan(edits.ban)}
 ${!edits.isBanEnforced && html`<p class="notice">A ban has no effect while the global policy has <code>enforce: false</code>.</p>`}
 <p class="note">Match the indentation of your file. In a setting with braces, separate the entries with commas. After the mirror has reloaded its configuration, this page shows the effect.</p>`

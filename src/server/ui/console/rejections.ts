@@ -1,32 +1,34 @@
 import { html } from 'hono/html'
-import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
+import type { ActivityHistory, RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
+import { findHidingRule } from '../../operations/explain/explain-request.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { paginateRows, renderHtmlTable, renderPager } from '../elements.ts'
 import { formatCountWithNoun, formatDayAndTime } from '../format.ts'
 import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-page.ts'
 import { renderLogMessageAsHtml } from './message.ts'
 import { getRemedy } from './remedies.ts'
+import { findResolution } from './resolution.ts'
 
 const ROWS = 10
 const DETAILED_ROWS = 50
 
 /**
- * Shows rejections with their callers, cause and remedy: one row per item and code, most recent first. `isDetailed`
+ * Shows rejections with their callers, cause and remedy: one row per item and cause, most recent first. `isDetailed`
  * adds request IDs, and shows more rows.
  */
-export function renderRejectedRequestsTable(
+export async function renderRejectedRequestsTable(
   context: ConsolePageContext,
+  history: ActivityHistory,
   rejections: readonly RejectedRequestSummary[],
   { isDetailed = false } = {},
-): HtmlMarkup {
+): Promise<HtmlMarkup> {
   const size = isDetailed ? DETAILED_ROWS : ROWS
-  // Each rejected token has a cause of its own.
-  const keyOf = ({ item, code, token = '' }: RejectedRequestSummary) => `${item} ${code} ${token}`
   const groups = Map.groupBy(sortActivityByLatestRequest(rejections), keyOf)
   const rows = Array.from(groups.values(), summarizeGroup)
   const page = paginateRows(rows, context.url, keyOf, size)
-  const list = renderHtmlTable('Rejected requests, the most recent first', page.rows, [
+  const shown = page.rows.map(async (row) => ({ ...row, resolution: await findResolution(context, row, history) }))
+  const list = renderHtmlTable('Rejected requests, the most recent first', await Promise.all(shown), [
     {
       title: 'What',
       style: 'what',
@@ -44,9 +46,15 @@ export function renderRejectedRequestsTable(
       cell: ({ message: text, token, code, requestId }) =>
         html`${renderLogMessageAsHtml(text)} ${token && renderLogMessageAsHtml(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
-    { title: 'What to do', style: 'what', cell: (rejection) => findRemedy(context, rejection) },
+    { title: 'What to do', style: 'what', cell: (row) => row.resolution ?? findRemedy(context, row) },
   ])
   return html`${list}${rows.length > size && renderPager(context.url, formatCountWithNoun(rows.length, 'cause'), page)}`
+}
+
+/** Each rejected token, and each rule that hides an item, is a cause of its own. */
+function keyOf(rejection: RejectedRequestSummary): string {
+  const { item, code, token, constraint } = rejection
+  return [item, code, token, constraint, findHidingRule(rejection)].filter(Boolean).join(' ')
 }
 
 /** The mirror also records a change that it notices itself. That is no request, and has fewer details. */

@@ -1,6 +1,7 @@
 import { isAboutWithheldCredentials } from '../../../admin-api/problems.ts'
 import type { ErrorCode } from '../../../base/errors.ts'
 import type { RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
+import { findHidingRule } from '../../operations/explain/explain-request.ts'
 
 /** Only operators get these errors, so they are never in the history of clients' requests. */
 type OperatorErrorCode =
@@ -32,7 +33,6 @@ const REFRESH_AFTER_FIX =
   'Tell the publisher, and use another version. Once it is fixed, refresh the item, and install it again.'
 const ALLOW_UNSIGNED =
   'If its registry signs nothing, set “verification.signatures: addIfMissing” for that origin. Otherwise, ask the publisher.'
-const CHANGE_POLICY = 'Use something that the policy allows, or change the policy.'
 
 /** What an operator can do. Commands and settings are in quotation marks, so that a test can find them. */
 export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorErrorCode>, string>> = {
@@ -64,7 +64,7 @@ export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorEr
   PLATFORM_NOT_FOUND: 'Use a version that is published for this platform.',
   SIGNATURE_NOT_FOUND: ALLOW_UNSIGNED,
   NOT_CACHED: 'Run “terramirror export” at a mirror that is online, and “terramirror import” here.',
-  ITEM_BANNED: CHANGE_POLICY,
+  ITEM_BANNED: 'Use something that the policy allows, or change the policy.',
 
   UPSTREAM_UNREACHABLE: CHECK_ORIGIN,
   UPSTREAM_TLS:
@@ -125,9 +125,10 @@ export interface RemedySituation {
 
 /** What an operator of this mirror can do about a rejected request. */
 export function getRemedy(rejection: Rejection, { isSealed, hasParent }: RemedySituation): string {
-  const { code, message, rule, token } = rejection
+  const { code, message, token } = rejection
   if (token !== undefined) return getTokenRemedy(code)
-  if (rule !== undefined) return getPolicyRemedy(rejection)
+  const rule = findHidingRule(rejection)
+  if (rule !== undefined) return getPolicyRemedy(rule)
   if (isAboutWithheldCredentials(message))
     return 'If the item is private, and you trust the authors at its origin, set “useHostCredentials: true” for that origin.'
   const remedy = getCodeRemedy(code, isSealed)
@@ -141,10 +142,17 @@ function getTokenRemedy(code: string): string {
     : 'If this caller should have access, correct its token or “auth.identities”.'
 }
 
-function getPolicyRemedy({ rule, message }: Rejection): string {
-  if (message.includes('hidden by importedBans.'))
+/** One remedy for each setting that hides the item of an explanation. */
+export function listPolicyRemedies(findings: readonly { readonly rule?: string | undefined }[]): string[] {
+  return [...new Set(findings.flatMap(({ rule }) => (rule === undefined ? [] : getPolicyRemedy(rule))))]
+}
+
+/** `rule` is a setting such as `policies.payments.versions`. */
+export function getPolicyRemedy(rule: string): string {
+  if (rule.startsWith('importedBans.'))
     return 'Lift the ban at the mirror that exported it, and import its next export. Or add that mirror’s ID to “ignoreBansFrom”.'
-  return rule === 'minimumAge' ? 'Wait, or use an older version.' : CHANGE_POLICY
+  if (rule.endsWith('.minimumAge')) return `Wait, use an older version, or add an exception to “${rule}For”.`
+  return `Use something that the policy allows, or change “${rule}” and reload the configuration.`
 }
 
 function getCodeRemedy(code: string, isSealed: boolean): string {

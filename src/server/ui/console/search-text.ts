@@ -1,19 +1,19 @@
-import { AUTHENTICATION_ERROR_CODES } from '../../../base/errors.ts'
+import { REQUEST_ID_PATTERN } from '../../../admin-api/explain.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
 import { getAddressFromItemName } from '../../operations/names/name-query.ts'
-import { parseClientError } from './client-error.ts'
+import { type ClientErrorVocabulary, formatClientError, parseClientErrors } from './client-error.ts'
 import { parseConsoleItemId } from './console-item.ts'
 import { type ConsolePageContext, readConsoleActivityOrEmpty } from './console-page.ts'
+import { MAX_EXPLAINED_ERRORS } from './error-search.ts'
 
-export const REQUEST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g
 /** A name, an email address or the URL of a project. It has no room for a password or a query. */
 const PLAIN_NAME = /^(?:[\p{L}\p{N}_./@ -]{0,100}|https?:\/\/[\w./-]{1,100})$/u
 const TOKEN_LIKE = /[\w-]{28}/
 const MAX_NAME_LENGTH = 200
 /** Of a whole CI log, only the end is read, because that is where a job fails. */
 const MAX_READ_LENGTH = 50_000
-const MAX_CLUES_OF_A_KIND = 8
+const MAX_REQUEST_IDS = 8
 
 /**
  * The query for what someone has sent from the search box. A pasted error can contain a token, and browsers and
@@ -27,7 +27,7 @@ export async function toSearchQuery(context: ConsolePageContext, sent: string): 
   if (text.length <= MAX_NAME_LENGTH && isPartOfName(text, history, known)) return text
   const item = parseConsoleItemId(context, text)
   if (item !== undefined) return [item.address, item.version ?? item.ref].join(' ').trim()
-  return reduceToClues(text, history, known)
+  return reduceToClues(text, { addresses: known, knownErrors: context.knownErrors })
 }
 
 function isPartOfName(text: string, history: ActivityHistory, addresses: readonly string[]): boolean {
@@ -38,17 +38,15 @@ function isPartOfName(text: string, history: ActivityHistory, addresses: readonl
   return names.some((name) => name.toLowerCase().includes(part))
 }
 
-function reduceToClues(text: string, history: ActivityHistory, known: readonly string[]): string {
-  const { addresses, ref, terms } = parseClientError(text, known)
-  const findTerms = (candidates: string[]) => [...new Set(candidates)].filter((each) => terms.has(each))
-  const clues = [
-    [...new Set(text.toLowerCase().match(REQUEST_ID))].reverse(),
-    addresses,
-    ref === undefined ? [] : [`?ref=${ref.slice(0, MAX_NAME_LENGTH)}`],
-    findTerms(history.rejections.flatMap(({ item }) => item.split(' ').slice(1))),
-    findTerms([...history.rejections.map(({ code }) => code), ...AUTHENTICATION_ERROR_CODES]),
-  ]
-  return ['Error: pasted text', ...clues.flatMap((each) => each.slice(0, MAX_CLUES_OF_A_KIND))].join(' ')
+function reduceToClues(text: string, vocabulary: ClientErrorVocabulary): string {
+  const ids = findRequestIds(text).reverse().slice(0, MAX_REQUEST_IDS)
+  // One more than the page shows, so that the page can say that there are others.
+  const errors = parseClientErrors(text, vocabulary).slice(0, MAX_EXPLAINED_ERRORS + 1)
+  return ['Error: pasted text', ...ids, ...errors.map(formatClientError)].join(' ')
+}
+
+export function findRequestIds(text: string): string[] {
+  return [...new Set(text.toLowerCase().match(new RegExp(REQUEST_ID_PATTERN, 'g')))]
 }
 
 /** The addresses that are cached, published or in the history. */

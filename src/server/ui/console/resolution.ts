@@ -1,0 +1,90 @@
+import { isMirrorError, parseOrUndefined, VERIFICATION_ERROR_CODES } from '../../../base/errors.ts'
+import {
+  parseModuleVersionConstraint,
+  parseVersionConstraint,
+  satisfiesConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import { findHttpStatusOfCode } from '../../http/responses/error-response.ts'
+import type { ActivityHistory, RejectedRequestSummary } from '../../operations/activity/activity-history.ts'
+import {
+  type CatalogItem,
+  getCatalogItemPlatform,
+  getVersionOfCatalogItem,
+  isCatalogItemCached,
+} from '../../operations/catalog/catalog-entry.ts'
+import { explainUnderRule, findHidingRule } from '../../operations/explain/explain-request.ts'
+import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
+import { awaitPagePart, type ConsolePageContext } from './console-page.ts'
+import { findStandingFailure } from './recorded-failure.ts'
+
+export const RULE_ENDED = 'Resolved: that rule no longer hides it.'
+
+/** What `explain` says now about one setting that hid an item. Empty if that setting no longer hides it. */
+export async function findStandingViolations(
+  context: ConsolePageContext,
+  name: string,
+  rule: string,
+): Promise<string[]> {
+  const { findings } = await explainUnderRule(name, rule, context.operations.explain.explain)
+  return findings.filter((finding) => finding.rule === rule && !finding.isPartial).map(({ text }) => text)
+}
+
+/** Says how the cause of a rejection has ended. Undefined if it has not ended, or if that cannot be checked. */
+export async function findResolution(
+  context: ConsolePageContext,
+  rejection: RejectedRequestSummary,
+  history: ActivityHistory,
+): Promise<string | undefined> {
+  if (rejection.item === '') return undefined
+  try {
+    return await awaitPagePart('item', check(context, rejection, history))
+  } catch (error) {
+    if (!isMirrorError(error)) throw error
+    return undefined
+  }
+}
+
+async function check(
+  context: ConsolePageContext,
+  rejection: RejectedRequestSummary,
+  history: ActivityHistory,
+): Promise<string | undefined> {
+  const { item, code } = rejection
+  const rule = findHidingRule(rejection)
+  if (rule !== undefined)
+    return (await findStandingViolations(context, item, rule)).length === 0 ? RULE_ENDED : undefined
+  const subject = await readConsoleItemFromForm(context, new URLSearchParams({ q: item }))
+  if (VERIFICATION_ERROR_CODES.some((each) => each === code)) {
+    const explanation = await context.operations.explain.explain(subject.address, subject.version)
+    if (findStandingFailure(explanation, subject, history) !== undefined) return undefined
+    return 'Resolved: its files have been verified, accepted or forgotten since.'
+  }
+  const status = findHttpStatusOfCode(code) ?? 0
+  const endsOnceCached = status >= 500 || (status === 404 && code !== 'ORIGIN_NOT_ALLOWED')
+  if (!endsOnceCached) return undefined
+  return (await wasCachedSince(context, rejection, subject)) ? 'Resolved: it has been cached since.' : undefined
+}
+
+async function wasCachedSince(
+  { operations }: ConsolePageContext,
+  rejection: RejectedRequestSummary,
+  { kind, address, cached }: ConsoleItem,
+): Promise<boolean> {
+  const { code, constraint, lastAt } = rejection
+  // A sealed mirror did not have the item then, so its presence is proof. An import keeps the times of its export.
+  const isNew = ({ cachedAt }: { cachedAt: number }) => code === 'NOT_CACHED' || cachedAt > lastAt
+  const items = cached.items.filter(isCatalogItemCached).filter(isNew)
+  if (kind !== 'repository') return items.some((item) => isNeeded(item, rejection))
+  if (items.length === 0 || constraint === undefined) return items.length > 0
+  const { findings } = await operations.explain.explain(address, constraint)
+  const wasUpdated = findings.some(({ about, at = '' }) => about === 'repository' && Date.parse(at) > lastAt)
+  return wasUpdated && findings.some(({ about, verdict }) => about === 'ref' && verdict === 'ok')
+}
+
+function isNeeded(item: CatalogItem, { constraint: text, platform }: RejectedRequestSummary): boolean {
+  if (platform !== undefined && getCatalogItemPlatform(item) !== platform) return false
+  if (text === undefined) return true
+  const parse = getCatalogItemPlatform(item) === '' ? parseModuleVersionConstraint : parseVersionConstraint
+  const constraint = parseOrUndefined(() => parse(text))
+  return constraint !== undefined && satisfiesConstraint(getVersionOfCatalogItem(item), constraint)
+}
