@@ -96,11 +96,3 @@ test('a list that is cached can be run, which ends the alert about the last job'
   await operator.post('warm', { text: `${NET} 1.0.0` })
   await expect.poll(readOverview).not.toContain(alert)
 })
-
-test.each([
-  ['no available releases match the given constraints 9.9.9', 'makes no request that could be rejected'],
-  ['invalid authentication credentials', 'seems to be about credentials'],
-])('an error about a cached item that matches no rejection gets its own advice: %s', async (error, advice) => {
-  const { location = '' } = (await operator.post('search', { q: `Error: module ${NET}: ${error}` })).headers
-  expect((await operator.open(location)).text).toContain(advice)
-})

@@ -181,7 +181,9 @@ describe('the overview page', () => {
   test('shows the caller, cause and remedy of each rejection, and the rule that hides an item', async () => {
     const { text } = await writer.open('')
     expect(text).toMatch(/1 thing needs attention.*acme\/forged 1\.0\.0 failed verification/)
-    expect(text).toMatch(/red\/widget for blue .* hidden by policies\.blue\.providers.* change the policy/)
+    expect(text).toMatch(
+      /red\/widget for blue .* hidden by policies\.blue\.providers.* change “policies\.blue\.providers”/,
+    )
     expect(text).toMatch(/SIGNATURE_INVALID Ask the publisher which key is right/)
   })
 

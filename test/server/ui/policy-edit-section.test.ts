@@ -76,7 +76,7 @@ test.each([
   await mirror.reload(configWith({ policy }))
   await applySuggestedEdits(`${address} 1.1.0`, 'ban')
   expect((await widgets()).slice(0, 2)).toEqual(['1.0.0 2.0.0', '1.0.0 2.0.0'])
-  expect((await open(`${address} 1.1.0`)).text).toContain('bans this version already')
+  expect((await open(`${address} 1.1.0`)).text).toMatch(/What to do .* change “policy.versions”(?!.*Edit the conf)/)
 })
 
 test('the suggested ban of a second version keeps the first ban', async () => {

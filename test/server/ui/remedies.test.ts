@@ -64,7 +64,12 @@ test('no remedy tells a sealed mirror to refresh an item from its origin', () =>
 test.each([
   ['an imported ban', IMPORTED_BAN, ONLINE, /mirror that exported it.*ignoreBansFrom/],
   ['a 404 at a sidecar', { code: 'VERSION_NOT_FOUND', message: '' }, { ...ONLINE, hasParent: true }, /at its parent/],
-  ['a ban at a sidecar', { ...IMPORTED_BAN, message: '' }, { ...ONLINE, hasParent: true }, /^Use something/],
+  [
+    'a ban at a sidecar',
+    { ...IMPORTED_BAN, message: 'it is hidden by policy.versions: no' },
+    { ...ONLINE, hasParent: true },
+    /^Use something/,
+  ],
   ['withheld credentials', { code: 'UPSTREAM_STATUS', message: WITHHELD }, ONLINE, /useHostCredentials: true/],
   ['a code of a newer replica', { code: 'NEW_CODE', message: '' }, ONLINE, /Look up the code/],
 ])('the remedy for %s points to where it can be fixed', (_, rejection, situation, expected) => {

@@ -41,14 +41,15 @@ export function trimPunctuation(word: string): string {
   return word.slice(0, end)
 }
 
-/** The errors that a text has, in its order. Of those that start at the same word, only the longest counts. */
+/** The rows that a text quotes, in its order. Of those that start at the same word, only the longest counts. */
 export function findKnownErrors(words: readonly string[], known: readonly KnownError[]): KnownError[] {
   const bare = words.map(trimPunctuation)
   const found = known
     .map((error) => ({ error, start: findQuotation(bare, splitWords(error.quotation).map(trimPunctuation)) }))
     .filter(({ start }) => start >= 0)
     .sort((a, b) => a.start - b.start || b.error.quotation.length - a.error.quotation.length)
-  return found.filter(({ start }, index) => start !== found[index - 1]?.start).map(({ error }) => error)
+  const longest = found.filter(({ start }, index) => start !== found[index - 1]?.start).map(({ error }) => error)
+  return longest.filter(({ advice }, index) => longest.findIndex((other) => other.advice === advice) === index)
 }
 
 /** Where a quotation starts, or -1. */
