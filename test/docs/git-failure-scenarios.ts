@@ -23,7 +23,12 @@ export const GIT_FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = 
   'repository-not-served': ofRepository({}),
 }
 
-function ofRepository({ ref = 'v1.0.0', caFile = 'mirror-ca.pem', hasToken = true, originStatus }: GitOptions): FailureScenario {
+function ofRepository({
+  ref = 'v1.0.0',
+  caFile = 'mirror-ca.pem',
+  hasToken = true,
+  originStatus,
+}: GitOptions): FailureScenario {
   return async ({ origin, mirror, opened }, source) => {
     const name = source.replace(`${EXAMPLE_REGISTRY_HOST}/`, '')
     const repository = opened.use(await TestGitRepository.create())

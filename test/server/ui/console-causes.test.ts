@@ -133,7 +133,7 @@ describe('an old rejection', () => {
   async function transfer(version: string): Promise<void> {
     const file = join(mirror.directory, `${version}.tar`)
     await mirror.archive(WIDGET, version, LINUX, withTestToken('blue'))
-    await run(mirror, 'export', `${WIDGET}@${version}`, '--output', file)
+    await run(mirror, 'export', file, `${WIDGET}@${version}`)
     await run(sealed, 'import', file)
   }
 
@@ -162,7 +162,7 @@ describe('an old rejection', () => {
     await publish()
     await runAdminCommand(mirror, 'refresh', name, '1.0.0')
     expect(await open(mirror, 'search', 'RELEASE_CHANGED')).toContain('refresh the item and accept it')
-    await run(mirror, 'refresh', name, '1.0.0', '--accept', '--yes')
+    await run(mirror, 'refresh', name, '1.0.0', '--accept')
     expect(await open(mirror, 'search', 'RELEASE_CHANGED')).toMatch(/RELEASE_CHANGED Resolved/)
   })
 })
@@ -171,7 +171,7 @@ test('a version that an imported ban hides gets the remedy for that ban, on its 
   await mirror.reload(configWith({ policy: ban('!= 2.0.0') }))
   await mirror.archive(WIDGET, '1.0.0', LINUX, withTestToken('blue'))
   const file = join(mirror.directory, 'ban.tar')
-  await run(mirror, 'export', `${WIDGET}@1.0.0`, '--output', file)
+  await run(mirror, 'export', file, `${WIDGET}@1.0.0`)
   await run(sealed, 'import', file)
   for (const text of [await open(sealed, 'item', `${WIDGET} 2.0.0`), await paste('2.0.0', sealed)]) {
     expect(text).toMatch(/importedBans.versions.*Lift the ban at the mirror that exported it/)
