@@ -15,7 +15,7 @@ const ITEMS_PER_REQUEST = 200
 const columns: readonly TextTableColumn<NonNullable<PurgeUnpinnedResult['items']>[number]>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
   { title: 'IMPORTED OR USED', cell: ({ unusedSince }) => formatTimeAgo(unusedSince) },
-  { title: 'ITEM', cell: ({ item }) => item },
+  { title: 'ITEM', cell: ({ item, isOnlyCopy }) => (isOnlyCopy ? `${item} (only copy)` : item) },
 ]
 
 type Filters = Pick<PurgeUnpinnedRequest, 'prefix' | 'unusedFor'>
@@ -32,7 +32,9 @@ export async function purgeUnpinned(
   const plan = await send(client, { ...filters, dryRun: true })
   const { items = [], removed: names } = plan
   const table = new TextTable(columns).format(items)
-  const amount = `${pluralize(names.length, 'item')}, ${prettyBytes(plan.bytes)}`
+  const onlyCopies = items.filter(({ isOnlyCopy }) => isOnlyCopy).length
+  const including = onlyCopies === 0 ? '' : `, including ${onlyCopies} only ${onlyCopies === 1 ? 'copy' : 'copies'}`
+  const amount = `${pluralize(names.length, 'item')}, ${prettyBytes(plan.bytes)}${including}`
   for (const warning of plan.warnings) printNotice(warning)
   if (dryRun) return await (json ? printJson(plan) : print([...table, `would remove ${amount}; ${formatKept(plan)}`]))
   if (!yes && names.length > 0) {

@@ -122,11 +122,20 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
   }
 
   async listSharedMoves(address: RepositoryAddress): Promise<MovedTag[]> {
-    const read = () => this.#sharedTags.readMoves(address)
+    return (await this.#readOptional(() => this.#sharedTags.readMoves(address))) ?? []
+  }
+
+  async readSharedReleases(address: RepositoryAddress): Promise<ReleaseTagCommits> {
+    const record = await this.#readOptional(() => this.#sharedTags.read(address))
+    return await this.#sharedTags.merge(address, record ?? EMPTY_SHARED_REPOSITORY_RECORD)
+  }
+
+  /** Undefined if the bucket does not respond soon, or if its record is invalid. */
+  async #readOptional<T>(read: () => Promise<T>): Promise<T | undefined> {
     try {
       return await this.#parts.store.retryPolicy.withTimeout(OPTIONAL_LIST_TIMEOUT_MS, read)
     } catch (error) {
-      if (hasErrorCode(error, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED', 'BUCKET_RECORD_INVALID')) return []
+      if (hasErrorCode(error, 'BUCKET_UNAVAILABLE', 'BUCKET_REFUSED', 'BUCKET_RECORD_INVALID')) return undefined
       throw error
     }
   }
@@ -145,8 +154,9 @@ export class FleetRepositorySyncStrategy implements RepositorySyncStrategy {
     // The next bundle must keep the commits that were just pinned at another replica.
     if (request.by === 'operator') await store.retryPolicy.retryUntilOutageTimeout(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
-    if (!sources.isSealed(address.host) && !isDeepStrictEqual(updated.moved, update.seen.moved ?? []))
-      store.retryPolicy.runInBackground('share moved tags', this.#sharedTags.writeMoves(address, updated.moved))
+    const moves = [...updated.moved, ...(updated.deleted ?? [])]
+    if (!sources.isSealed(address.host) && !isDeepStrictEqual(moves, update.seen.moved ?? []))
+      store.retryPolicy.runInBackground('share moved tags', this.#sharedTags.writeMoves(address, moves))
     if (request.by === 'operator') await this.#share(update)
     else
       store.retryPolicy.runInBackground(

@@ -129,8 +129,8 @@ function createCatalog(
     isPinned: (name) => pins.isPinned(name),
     fleetLag: fleet && (() => fleet.inventory.lag()),
     async releaseTags(address) {
-      const own = (await repositories?.releaseTags(address)) ?? new Map<string, string>()
-      // A replica that has never cloned the repository knows none of its tags.
+      const own = (await repositories?.servedReleaseTags(address)) ?? new Map<string, string>()
+      // Without any tags, a slow bucket is worth waiting for.
       return own.size === 0 && fleet !== undefined ? await fleet.inventory.readReleaseTags(address) : own
     },
     listPublished: inHouse.listPublished,

@@ -51,6 +51,8 @@ export interface RepositoryUpdateResult {
   readonly isChanged: boolean
   readonly releases: ReleaseTagCommits
   readonly moved: readonly MovedTag[]
+  /** The release tags that the copy has and the remote lacks. Unlike `moved`, they raise no alert. */
+  readonly deleted?: readonly MovedTag[]
   /** True if the copy has a release tag that the remote has moved or deleted. */
   readonly hasChangedRelease?: boolean
   /** The full names of refs that do not follow the origin, because their names conflict with release tags. */

@@ -41,6 +41,11 @@ export function parseWarmArguments(args: readonly string[]): WarmRequestItems {
  * @throws MirrorError `REQUEST_INVALID`, also if the shell has truncated an unquoted constraint
  */
 export function parseWarmRequestItem(text: string): WarmRequestItem {
+  return parseItem(text, { isArgument: true })
+}
+
+/** Only an argument can be a directory, or have lost a part to the shell. */
+function parseItem(text: string, { isArgument }: { isArgument: boolean }): WarmRequestItem {
   if (hasGitSourcePrefix(text)) return parseGitSource(text)
   const [, source = '', separator = '', rest = ''] = /^([^@\s]*)([@\s]?)(.*)$/s.exec(text.trim()) ?? []
   const [, version = '', platform] = /^(.*?)(?:(?<!\s)\s+([a-z0-9]+_[a-z0-9]+))?$/s.exec(rest.trim()) ?? []
@@ -53,14 +58,15 @@ export function parseWarmRequestItem(text: string): WarmRequestItem {
   }
   const isProgram = findMirroredProgramByName(source) !== undefined
   if (!source.includes('/') && !isProgram) {
-    throw invalidRequestError(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
+    const hint = isArgument ? '; a directory begins with ./ or /' : ', such as hashicorp/aws 5.100.0'
+    throw invalidRequestError(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]${hint}`)
   }
   if (separator === '') return { source }
   // The shell treated an unquoted `>` as a redirection.
   if (!/[\da-z]/i.test(version)) {
-    throw invalidRequestError(
-      `${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`,
-    )
+    const example = `${redactInput(source)}@~> 5.0`
+    const hint = isArgument ? `put it in quotes: '${example}'` : `expected a line such as ${example}`
+    throw invalidRequestError(`${quote(source)}: the version is missing; ${hint}`)
   }
   if (version !== 'latest' && !/\d/.test(version)) {
     throw invalidRequestError(
@@ -101,24 +107,35 @@ function detectKind(source: string): ItemAddress['kind'] {
   return tryOrUndefined(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
 }
 
+/** The items of a list. `lines` has the line number of each item, at the same index. */
+export interface WarmList {
+  readonly items: WarmRequestItems
+  readonly lines: Readonly<Record<keyof WarmRequestItems, readonly number[]>>
+}
+
 /** Parses one source per line: a provider, or `module` and a module. Ignores empty lines and `#` comments. */
 export function parseWarmList(text: string, file: string): WarmRequestItems {
-  const providers: WarmRequestItem[] = []
-  const modules: WarmRequestItem[] = []
+  return parseWarmListWithLines(text, (line) => `${file}:${line}`).items
+}
+
+/** Like `parseWarmList`. `locate` names a line in an error message. */
+export function parseWarmListWithLines(text: string, locate: (line: number) => string): WarmList {
+  const items = { providers: [] as WarmRequestItem[], modules: [] as WarmRequestItem[] }
+  const lines = { providers: [] as number[], modules: [] as number[] }
   for (const [index, line] of text.split(/\r\n?|\n/).entries()) {
     const entry = line.replace(/(?:^|\s)#.*$/s, '').trim()
     if (entry === '') continue
     const [, module] = /^module\s+(.*)$/s.exec(entry) ?? []
     try {
-      const sources =
-        module === undefined ? parseWarmArguments([entry]) : { providers: [], modules: [parseWarmRequestItem(module)] }
-      providers.push(...sources.providers)
-      modules.push(...sources.modules)
+      const item = parseItem(module ?? entry, { isArgument: false })
+      const kind = module === undefined && groupByKind([item]).providers.length > 0 ? 'providers' : 'modules'
+      items[kind].push(item)
+      lines[kind].push(index + 1)
     } catch (error) {
-      throw invalidRequestError(`${file}:${index + 1}: ${getErrorMessage(error)}`)
+      throw invalidRequestError(`${locate(index + 1)}: ${getErrorMessage(error)}`)
     }
   }
-  return { providers, modules }
+  return { items, lines }
 }
 
 /**

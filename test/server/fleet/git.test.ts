@@ -1,11 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import type { TestGitRepository } from '../../fixtures/git-source-fixture.ts'
 import { GitTestbed, getGitItemName, moveReleaseTag, runAdminCommand } from '../../fixtures/git-testbed.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { findGitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { signInToConsole } from '../ui/console-client.ts'
+import { fetchHtmlPage } from '../ui/visit.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { expectAdminSuccess, publishWidgetProvider, waitForFinishedJob } from './fleet-client.ts'
 import { NET_MODULE, publishNetModule, type TestFleet, type TestReplica, WIDGET_PROVIDER } from './fleet-fixture.ts'
@@ -209,6 +211,25 @@ describe.skipIf(findGitHttpBackend() === undefined)('git repositories in a fleet
     await run(one, 'refresh', ITEM, 'v1.0.0', '--accept')
     for (const replica of [other, sealed]) await expect.poll(() => clone(replica)).toBe('# moved')
     await expect.poll(() => fleet.objects('blobs/')).toHaveLength(1)
+  })
+
+  test('the pages of a replica show a tag that another replica has accepted, or has found deleted', async () => {
+    const [one, other, empty] = await Promise.all([start(), start({ page: { catalog: 'all' } }), start()])
+    for (const replica of [one, other]) await run(replica, 'warm', ITEM)
+    const commit = await moveReleaseTag(repository)
+    await run(one, 'refresh', ITEM, 'v1.0.0', '--accept')
+    const { open } = await signInToConsole(other, await readAdminToken(other))
+    const readItemPage = async () => (await open(`item?${new URLSearchParams({ q: `${ITEM} v1.0.0` })}`)).text
+    expect(await readItemPage()).toContain(`Clients get commit ${commit}`)
+    expect((await fetchHtmlPage(other, `/browse/repositories/${REGISTRY_HOST}/git/acme/net`)).text).toContain(commit)
+    expect(await expectAdminSuccess(empty, 'POST /refresh', { address: ITEM })).toMatchObject({
+      outcome: 'unchanged',
+      added: [],
+    })
+
+    repository.git('tag', '--delete', 'v1.0.0')
+    await run(one, 'refresh', ITEM)
+    await expect.poll(readItemPage).toContain(`The origin deleted this tag. Clients still get ${commit}`)
   })
 
   test('a repository purge at a replica without a clone reaches all replicas, even after a disconnection', async () => {

@@ -122,6 +122,19 @@ describe('a single mirror', () => {
     expect((await download()).status).toBe(200)
   })
 
+  test('purge --unpinned says which of its items are only copies', async () => {
+    await using origin = await startOrigin()
+    await using mirror = await startMirror({ origin })
+    await importWithLockFile(origin, mirror, 'locked')
+    await cache(origin, mirror, 'plain')
+    const purge = (flag: string) => runAdminCommand(mirror, 'purge', '--unpinned', `${REGISTRY_HOST}/acme/`, flag)
+    const { stdout } = await purge('--dry-run')
+    expect(stdout).toMatch(
+      /locked 1\.0\.0 \w+ \(only copy\)\n.*plain 1\.0\.0 \w+\n.*2 items, .* including 1 only copy;/,
+    )
+    expect((await purge('--yes')).stderr).toMatch(/deletes the only copy of \S+locked 1\.0\.0 \w+\. /)
+  })
+
   test('keeps an only copy through parallel downloads, and one that cannot fit beside it', async () => {
     await using origin = await startOrigin()
     await using mirror = await startMirror({ origin, ...limitedTo('5MB') })

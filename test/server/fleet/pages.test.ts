@@ -1,6 +1,6 @@
 import { hostname } from 'node:os'
 import { expect, test } from 'vitest'
-import { requestAdmin } from '../../fixtures/admin-client.ts'
+import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import { fetchModuleFiles } from '../../fixtures/module-client.ts'
 import { publishModuleFiles } from '../../fixtures/origin/sample-modules.ts'
 import { createTokenConfig, getTestToken, SHARED_REGISTRY_HOST } from '../access/two-teams.ts'
@@ -9,6 +9,7 @@ import { fetchHtmlPage } from '../ui/visit.ts'
 import { useFleetS3Server } from './fleet.suite.ts'
 import { cacheWidgetInBucket } from './fleet-client.ts'
 import { NET_MODULE } from './fleet-fixture.ts'
+import { startStalledWarmJob } from './jobs.suite.ts'
 
 const openFleet = useFleetS3Server('memory')
 
@@ -44,4 +45,14 @@ test("an empty replica's web pages show other replicas' items, READMEs, callers 
   expect(coverage.replica).toBe(hostname())
   expect((await requestAdmin(idle, `/audit?cursor=${next}`)).json.error).toContain('another replica')
   expect((await open('audit', idle)).text).toContain(`covers only the replica ${hostname()}`)
+})
+
+test('the page of a job that runs at another replica accounts for the items that it cannot list', async () => {
+  await using fleet = await openFleet()
+  const [owner, other] = [await fleet.start(), await fleet.start()]
+  const id = await startStalledWarmJob(fleet, owner)
+  const readJobPage = async (replica: typeof owner) =>
+    (await (await signInToConsole(replica, await readAdminToken(replica))).open(`job?id=${id}`)).text
+  expect(await readJobPage(other)).toMatch(/All 6.*Another replica runs this job.*Still to come: 4 items/)
+  expect(await readJobPage(owner)).not.toContain('Another replica')
 })

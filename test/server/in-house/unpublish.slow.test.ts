@@ -54,6 +54,16 @@ async function largeFilesIn(...directories: string[]): Promise<string[]> {
   return paths.filter((_, index) => (sizes[index] ?? 0) >= 300_000)
 }
 
+test('explain says that a version was unpublished, and promises no fetch', async () => {
+  const root = await tempDirectoryWithFiles({ [`${MODULES}/1.0.0/main.tf`]: '# good' })
+  await using mirror = await startInHouseMirror(root, await writePublisherKeyFile(key))
+  expect(await publish(mirror, { 'main.tf': '# bad' }, IN_HOUSE_MODULE, '1.1.0')).toMatch(/^0 /)
+  expect(await captureCommandOutput(mirror, 'unpublish', IN_HOUSE_MODULE, '1.1.0', '--yes')).toMatch(/^0 /)
+  const output = await captureCommandOutput(mirror, 'explain', IN_HOUSE_MODULE, '1.1.0')
+  expect(output).toContain('It was unpublished')
+  expect(output).not.toContain('the mirror fetches it')
+})
+
 test('unpublish deletes every copy of a module, and reserves its version number until --forget', async () => {
   const root = await tempDirectoryWithFiles({ [`${MODULES}/1.0.0/main.tf`]: '# good' })
   const tokens = {

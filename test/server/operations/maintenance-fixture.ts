@@ -33,7 +33,8 @@ export async function createMaintenanceFixture(options: ProviderTestOptions = {}
   const removal = new ItemRemover({ purges: undefined, itemRecords, holds, pins })
   const sources = { ...STUB_SOURCES, isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
-  const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
+  const inHouse = { isUnpublished: async () => false }
+  const common = { sources, inHouse, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
   const notUsed = () => Promise.reject(new Error('these tests import nothing'))
   const kinds: OperationsByItemKind = {
     provider: createProviderOperations({

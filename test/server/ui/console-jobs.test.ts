@@ -106,3 +106,16 @@ test('those links use publicUrl, with its path', async () => {
   const { open } = await signInToConsole(proxied, getTestToken('oncall'))
   expect(listMirrorLinks((await open('')).html)).toContain('https://mirror.example/tf/docs/')
 })
+
+test('a running job comes first, even if a page of later jobs has finished', async () => {
+  await origin.publish({ provider: `${TERRAFORM}/acme/slow`, version: '1.0.0', platforms: ['linux_amd64'] })
+  using _stuck = origin.fault({ kind: 'archive' }, { hang: true })
+  const warm = async (source: string, wait: boolean) =>
+    (await requestAdmin(mirror, '/warm', { method: 'POST', body: { providers: [source], wait } })).json
+  const { id } = await warm('acme/slow', false)
+  for (let count = 0; count < 22; count++) await warm('acme/none', true)
+  const { html, text } = await operator.open('jobs')
+  expect(text).toMatch(/Running 1 job Warm acme\/slow.*Finished/)
+  expect(html.match(/href="job\?id=/g)).toHaveLength(21)
+  await requestAdmin(mirror, `/jobs/${id}`, { method: 'DELETE' })
+})

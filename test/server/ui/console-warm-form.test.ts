@@ -82,6 +82,24 @@ test.each([
   expect(page.html.match(/(?<=value=")\w+(?="[^>]* checked)/g)).toEqual(['tofu', 'darwin_arm64'])
 })
 
+test.each([
+  ['acme/widget\nwidget', 'Line 2: &quot;widget&quot;: expected NAMESPACE/TYPE [VERSION], such as'],
+  ['# a comment\nacme/net/aws\nacme/widget\n\nacme/widget 1.x.y', 'Line 5: '],
+  ['acme/widget\nacme/net/aws 1.x.y', 'Line 2: '],
+  [`acme/widget\nacme/${'w'.repeat(600)}`, 'Line 2: '],
+  ['acme/widget@', 'Line 1: &quot;acme/widget&quot;: the version is missing; expected a line such as'],
+])('an error in a list names its line, and suggests only what the form takes: %#', async (list, message) => {
+  const { status, text } = await preview(list)
+  expect([status, text]).toEqual([400, expect.stringContaining(message)])
+  expect(text).not.toMatch(/directory|quotes|(providers|modules)[.[]\d/i)
+})
+
+test('the page of a version that its origin does not list promises no fetch', async () => {
+  await preview(NET)
+  const { text } = await operator.open(`item?${new URLSearchParams({ q: `${NET} 9.0.0` })}`)
+  expect(text).toContain('only once its origin lists it')
+})
+
 test('Cancel sends the text back to the form', async () => {
   expect((await preview(WIDGET)).html).toContain('<button formaction="warm-preview" name="edit">Cancel')
 })

@@ -1,10 +1,10 @@
 import { expect, test } from 'vitest'
 import { readAdminToken } from '../../fixtures/admin-client.ts'
-import { GitTestbed, getGitItemName } from '../../fixtures/git-testbed.ts'
+import { GitTestbed, getGitItemName, runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { signInToConsole } from './console-client.ts'
-import { fetchHtmlPage } from './visit.ts'
+import { extractMainText, fetchHtmlPage } from './visit.ts'
 
 test.runIf(hasPrograms('git'))(
   'a cloned repository is in the catalog with its tags, and in the console with its caller',
@@ -27,3 +27,26 @@ test.runIf(hasPrograms('git'))(
     expect((await post('purge', { q: getGitItemName('net') })).text).toContain('Deleted 1 archive')
   },
 )
+
+test.runIf(hasPrograms('git'))('a refresh and the item page say that the host has deleted a release tag', async () => {
+  await using testbed = await GitTestbed.open()
+  const repository = await testbed.publish('net')
+  await using mirror = await testbed.start()
+  await testbed.clone(mirror, 'net')
+  const commit = repository.git('rev-parse', 'HEAD').trim()
+  repository.git('tag', '--delete', 'v1.0.0')
+  const { open, post } = await signInToConsole(mirror, await readAdminToken(mirror))
+  const name = getGitItemName('net')
+  const readItemPage = async () => (await open(`item?q=${encodeURIComponent(name)}`)).text
+  for (const q of [name, `${name} v1.0.0`]) {
+    const text = extractMainText((await post('refresh', { q })).text)
+    expect(text).toContain(`The origin deleted the release tag v1.0.0. Clients still get ${commit}`)
+  }
+  expect(await readItemPage()).toMatch(/its origin deleted 1 release tag.*The origin deleted this tag/)
+  expect((await runAdminCommand(mirror, 'refresh', name)).stdout).toContain('Clients still get its cached commit')
+  expect(await testbed.clone(mirror, 'net', 'v1.0.0')).toBe('# one')
+
+  repository.git('tag', 'v1.0.0')
+  await post('refresh', { q: name })
+  expect(await readItemPage()).not.toContain('deleted')
+})

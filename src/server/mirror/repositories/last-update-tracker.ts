@@ -20,6 +20,8 @@ export interface LastRepositoryUpdate {
   readonly at: number
   /** As of the last update that succeeded. */
   readonly moved: readonly MovedTag[]
+  /** Release tags that are still served, although the origin has deleted them. */
+  readonly deleted: readonly MovedTag[]
   readonly overruled: readonly string[]
   readonly failure?: MirrorError | undefined
   /** The update failed, or it came from a mirror whose own copy is stale. */
@@ -27,8 +29,8 @@ export interface LastRepositoryUpdate {
 }
 
 /**
- * The last update of each repository. Moved tags, and that a host no longer has a cached repository, outlive a restart.
- * Other failures do not, because a restart often comes with their fix. Never rejects.
+ * The last update of each repository. Moved and deleted tags, and that a host no longer has a cached repository,
+ * outlive a restart. Other failures do not, because a restart often comes with their fix. Never rejects.
  */
 export class LastUpdateTracker {
   readonly #cache: MetadataCache
@@ -50,12 +52,13 @@ export class LastUpdateTracker {
 
   async succeeded(
     repository: string,
-    { moved, overruled, isStale }: RepositoryUpdateResult,
+    { moved, deleted = [], overruled, isStale }: RepositoryUpdateResult,
     at: number,
   ): Promise<void> {
     const before = this.peek(repository)
-    this.#last.set(repository, { at, moved, overruled, isStale })
-    await this.#storeMoved(repository, moved)
+    this.#last.set(repository, { at, moved, deleted, overruled, isStale })
+    await this.#storeTags(toMovedKey(repository), moved)
+    await this.#storeTags(toDeletedKey(repository), deleted)
     if (before === undefined || before.failure !== undefined) await this.#clearAbsence(repository)
   }
 
@@ -72,24 +75,25 @@ export class LastUpdateTracker {
 
   async forget(repository: string, { keepsMoved }: { keepsMoved: boolean }): Promise<void> {
     this.#last.delete(repository)
-    if (!keepsMoved) await this.#storeMoved(repository, [])
+    if (!keepsMoved) await this.#storeTags(toMovedKey(repository), [])
+    await this.#storeTags(toDeletedKey(repository), [])
     await this.#clearAbsence(repository)
   }
 
   async #readStored(repository: string): Promise<LastRepositoryUpdate> {
-    const moved = await this.#readMoved(repository)
+    const moved = await this.#readTags(toMovedKey(repository))
+    const deleted = await this.#readTags(toDeletedKey(repository))
     const absence = storedAbsenceSchema.safeParse(await this.#cache.get(toAbsenceKey(repository))).data
-    return { at: absence?.at ?? 0, moved, overruled: [], failure: deserializeMirrorError(absence?.error) }
+    return { at: absence?.at ?? 0, moved, deleted, overruled: [], failure: deserializeMirrorError(absence?.error) }
   }
 
-  async #readMoved(repository: string): Promise<MovedTag[]> {
-    return storedMovedTagsSchema.safeParse(await this.#cache.get(toMovedKey(repository))).data ?? []
+  async #readTags(key: string): Promise<MovedTag[]> {
+    return storedMovedTagsSchema.safeParse(await this.#cache.get(key)).data ?? []
   }
 
-  async #storeMoved(repository: string, moved: readonly MovedTag[]): Promise<void> {
+  async #storeTags(key: string, tags: readonly MovedTag[]): Promise<void> {
     // A busy repository is updated every few seconds, and most have no moved tag.
-    if (!isDeepStrictEqual(moved, await this.#readMoved(repository)))
-      await this.#cache.set(toMovedKey(repository), moved)
+    if (!isDeepStrictEqual(tags, await this.#readTags(key))) await this.#cache.set(key, tags)
   }
 
   async #clearAbsence(repository: string): Promise<void> {
@@ -104,6 +108,10 @@ export async function hasStoredAbsence(cache: MetadataCache, repository: string)
 
 function toMovedKey(repository: string): string {
   return `moved tags ${repository}`
+}
+
+function toDeletedKey(repository: string): string {
+  return `deleted tags ${repository}`
 }
 
 function toAbsenceKey(repository: string): string {

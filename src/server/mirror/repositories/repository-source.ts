@@ -4,6 +4,7 @@ import type {
   GitRepositoryStore,
   IncomingGitBundle,
   MovedTag,
+  ReleaseTagCommits,
   RepositoryUpdateOptions,
   RepositoryUpdateResult,
 } from '../../upstream/git-repository-store.ts'
@@ -42,7 +43,9 @@ export interface RepositorySyncStrategy {
    * @throws MirrorError `BUCKET_*`
    */
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
-  /** The moved tags that any replica has noticed. Empty during a bucket outage. */
+  /** The frozen tags that the next update here will use. During a bucket outage, those of this replica. */
+  readSharedReleases?(address: RepositoryAddress): Promise<ReleaseTagCommits>
+  /** The moved and deleted tags that any replica has noticed. Empty during a bucket outage. */
   listSharedMoves?(address: RepositoryAddress): Promise<MovedTag[]>
   /** Replaces the usual lifetime of refs and 404s. */
   readonly freshForMs?: number

@@ -149,7 +149,11 @@ export class RepositoryUpdater {
    * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; any error from `GitRepositoryStore.import`
    */
   async import(address: RepositoryAddress, bundle: IncomingGitBundle): Promise<RepositoryUpdateResult> {
-    return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#createTimeoutSignal()))
+    return await this.#update(address, async () => {
+      const updated = await this.#parts.source.import(address, bundle, this.#createTimeoutSignal())
+      // A bundle can lack a tag that the origin has.
+      return { ...updated, deleted: [] }
+    })
   }
 
   /** See `GitRepositoryStore.repeatImport`. Always false in a fleet, where an import must reach the bucket too. */
@@ -219,7 +223,7 @@ export class RepositoryUpdater {
     if (!isAllowed(address)) throw repositoryNotServedError(address)
     const name = formatRepositoryAddress(address)
     return await this.#runExclusive(address, async () => {
-      const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
+      const before = this.last(address) ?? { at: 0, moved: [], deleted: [], overruled: [] }
       try {
         const updated = await run().finally(() => space.measure(address))
         await this.#last.succeeded(name, updated, now())

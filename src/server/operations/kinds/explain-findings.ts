@@ -58,6 +58,18 @@ export function createNotCachedFinding(topic: FindingLabel, source: FetchSource)
   return { ...topic, verdict: 'missing', text: NOT_CACHED[source] }
 }
 
+/** Finds the versions that an operator has removed from an in-house origin. */
+export interface UnpublishedVersionLookup {
+  /** Takes `ADDRESS VERSION`. */
+  isUnpublished(name: string): Promise<boolean>
+}
+
+export const UNPUBLISHED_VERSION_FINDING: ExplainFinding = {
+  about: 'archive',
+  verdict: 'missing',
+  text: 'It was unpublished, so clients cannot install it. Its version number stays reserved: publish a new version instead.',
+}
+
 /** Says how a damaged or lost file is replaced. */
 export function getDamagedCacheFileRemedy(source: FetchSource): string {
   return source === 'none'

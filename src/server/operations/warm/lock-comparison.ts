@@ -2,6 +2,7 @@ import { listFirst } from '../../../base/list-first.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import { type PackageHash, type Sha256, toZhHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { PackageId } from '../../cache/item-name.ts'
 import type { ProviderChecksumsEntry } from '../../mirror/providers/provider-service.ts'
 import type { JobItemFailure } from './outcomes.ts'
 import type { LockFileEntryWithLocation } from './parsed-warm-request.ts'
@@ -51,21 +52,35 @@ export function reportWarmLockFileMismatch(
     work,
   }: { readonly published: readonly ProviderChecksumsEntry[]; readonly work: Pick<WarmItemProcessor, 'coverage'> },
 ): JobItemFailure | undefined {
-  const platform = formatPlatform(id.platform)
-  const client = id.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
   const { lacking = [], contradicting = [] } = Object.groupBy(locks, (lock) =>
     mayBeOfOtherPlatforms(lock, published) ? 'lacking' : 'contradicting',
   )
   for (const { file, line, isExtra } of lacking) {
     const reason = `${name} is verified, but the lock file has no hash for this platform, so init will reject it there`
-    const remedy = `Run "${client} providers lock -platform=${platform}" beside the lock file, with -net-mirror=URL if the origin is unreachable.`
-    work.coverage.add({ file, line, reason, remedy, isExtra })
+    work.coverage.add({ file, line, reason, remedy: suggestLockingPlatforms([id]), isExtra })
   }
   const used = contradicting.filter(({ isExtra }) => !isExtra)
   const conflict = used.find(({ optional }) => !optional) ?? used[0] ?? contradicting[0]
   if (conflict === undefined) return undefined
   const reason = describeLockFileMismatch({ locks: [conflict], hashes })
   return work.coverage.attributeFailure(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })
+}
+
+/** Says how to add the hashes of these packages of one provider to a lock file. */
+export function suggestLockingPlatforms(ids: readonly PackageId[]): string {
+  const client = ids[0]?.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
+  const flags = ids.map(({ platform }) => `-platform=${formatPlatform(platform)}`).join(' ')
+  return `Run "${client} providers lock ${flags}" beside the lock file, with -net-mirror=URL if the origin is unreachable.`
+}
+
+/** Counts the hashes of a lock with this scheme that no published file is known to have. */
+export function countUnexplainedHashes(
+  lock: Hashed,
+  published: readonly ProviderChecksumsEntry[],
+  scheme: 'zh:' | 'h1:',
+): number {
+  const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
+  return hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length
 }
 
 /** Shows the hashes of both sides. */
@@ -79,10 +94,10 @@ export function describeLockFileMismatch({ locks, hashes }: LockFileMismatch<Has
  * `h1:` hash is only known for archives that are cached, so each archive that is not can explain one.
  */
 function mayBeOfOtherPlatforms(lock: LockFileEntryWithLocation, published: readonly ProviderChecksumsEntry[]): boolean {
-  const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
   const unhashed = published.filter(({ isPackage, hashes }) => isPackage && hashes.length === 1).length
-  const unexplained = (scheme: string) => hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length
-  return unexplained('zh:') === 0 && unexplained('h1:') <= unhashed
+  return (
+    countUnexplainedHashes(lock, published, 'zh:') === 0 && countUnexplainedHashes(lock, published, 'h1:') <= unhashed
+  )
 }
 
 function acceptsHashes(lock: Hashed, hashes: readonly PackageHash[]): boolean {

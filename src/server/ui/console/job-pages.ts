@@ -4,6 +4,7 @@ import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { type Job, type JobItem, JobItemOutcome, type UncoveredDependency } from '../../../admin-api/jobs.ts'
 import { describeVerifiedItem, summarizeVerification } from '../../../admin-api/verify-summary.ts'
 import { CATALOG_PAGE_SIZE } from '../../operations/catalog/catalog.ts'
+import { paginateJobs } from '../../operations/jobs/background-job-service.ts'
 import { JOB_RETENTION_NOTE } from '../../operations/jobs/ended-jobs.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
@@ -38,11 +39,12 @@ const JOBS_PER_PAGE = 20
 export async function renderJobListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
   const { operations, url, now } = context
   const onlyFailed = url.searchParams.get('result') === 'failed'
-  const { items, next } = await operations.jobs.list({
-    ...readPageCursor(url),
-    limit: JOBS_PER_PAGE,
-    ...(onlyFailed && { succeeded: false }),
-  })
+  // One listing, so that a job that ends meanwhile is shown exactly once. The mirror keeps only a few hundred jobs.
+  const { items } = await operations.jobs.list({ limit: Number.POSITIVE_INFINITY })
+  const { items: finished, next } = paginateJobs(
+    items.filter((job) => !isRunning(job)),
+    { ...readPageCursor(url), limit: JOBS_PER_PAGE, ...(onlyFailed && { succeeded: false }) },
+  )
   const link = (job: DeepReadonly<Job>) =>
     html`<a href="${buildConsoleUrl('job', { id: job.id })}">${renderBreakableName(nameJob(context, job))}</a>`
   const running = items
@@ -51,7 +53,6 @@ export async function renderJobListPage(context: ConsolePageContext): Promise<Re
       (job) =>
         html`<p><strong>${link(job)}</strong><br><span class="soft">${describeStart(job, now)}</span></p>${progress(job, now)}`,
     )
-  const finished = items.filter((job) => !isRunning(job))
   const list = renderHtmlTable('Finished jobs, newest first', finished, [
     { title: 'Job', cell: link },
     { title: 'Started by', style: 'starter', cell: renderStarter },
@@ -129,7 +130,9 @@ export async function renderJobPage(context: ConsolePageContext): Promise<Render
     },
   ])
   const title = nameJob(context, job)
-  const matchingItems = items.length === 0 ? html`<p class="soft">There are no such items.</p>` : list
+  const unlisted = outcome === undefined && next === undefined && (await renderUnlistedItems(context, job))
+  const none = html`<p class="soft">There are no such items.</p>`
+  const matchingItems = items.length === 0 ? unlisted || none : html`${list}${unlisted}`
   const main = html`<div class="head"><div><p class="up"><a href="jobs">Jobs</a></p><h1 class="job">${renderBreakableName(title)}</h1><p class="soft">${describeStart(job, now)}</p></div>
 <div data-live="cancel">${isRunning(job) && hasWriteRole(context) && cancel}</div></div>
 <div data-live="progress">${stateSection(job, now)}
@@ -149,6 +152,19 @@ export const cancelJobConsoleAction: ConsoleAction = {
 
 export function countJobFailures({ outcomes }: DeepReadonly<Job>): number {
   return outcomes.failed + outcomes.refused + outcomes.notPublished
+}
+
+/** The bucket of a fleet has only the items that have a result. Only the replica that runs a job knows the others. */
+async function renderUnlistedItems({ operations }: ConsolePageContext, job: DeepReadonly<Job>): Promise<HtmlContent> {
+  const { done, total } = job.progress
+  if (operations.replica === undefined || done === total) return false
+  const unlisted = total - (await operations.jobs.items(job.id, { limit: total })).items.length
+  if (unlisted <= 0) return false
+  const count = formatCountWithNoun(unlisted, 'item')
+  const text = isRunning(job)
+    ? `Another replica runs this job, so an item is listed here once it has a result. Still to come: ${count}.`
+    : `The job ended without a result for ${count}.`
+  return html`<p class="soft">${text}</p>`
 }
 
 /** Links that set the query parameter `name`. Each option is a value and its label. */

@@ -68,7 +68,8 @@ function explainFailure(
     const effects = listRefreshEffects(context, subject, toChangedRefreshResult(error))
     // The checksums of a module are those of the mirror's own archive, which its publisher does not know.
     const source = subject.kind === 'module' && renderLogMessageAsHtml(error.message)
-    return { title: 'was not replaced', effects: [source, ...effects] }
+    const isDeleted = error.fields.frozenTags?.some(({ to }) => to === null)
+    return { title: isDeleted ? 'was deleted at its origin' : 'was not replaced', effects: [source, ...effects] }
   }
   if (!hasErrorCode(error, 'ITEM_NOT_FOUND')) throw error
   return {

@@ -1,6 +1,11 @@
 import { html } from 'hono/html'
 import { WarmRequest } from '../../../admin-api/warm.ts'
-import { addRequestPlatforms, parseWarmList } from '../../../terraform/protocol/warm-source.ts'
+import { hasErrorCode, invalidRequestError, tryOrUndefined } from '../../../base/errors.ts'
+import {
+  addRequestPlatforms,
+  parseWarmListWithLines,
+  type WarmRequestItems,
+} from '../../../terraform/protocol/warm-source.ts'
 import { createInvalidRequestError, zodIssuesToRequestError } from '../../admin/request-problems.ts'
 import { isFlattenedLockFile } from '../../operations/pin/lock-file-check.ts'
 import { splitLockFiles } from '../../operations/warm/concatenated-lock-files.ts'
@@ -22,6 +27,8 @@ const CLIENT_RADIO_GROUP: RadioGroup = {
   ],
 }
 const MAX_TEXT_LENGTH = 1_000_000
+/** How errors name an entry of a request: `providers.1` or `body.providers[1].source`. */
+const REQUEST_ENTRY = /\b(?:body\.)?(providers|modules)[.[](\d+)\]?(?:\.\w+)?(?=: )/g
 
 /** The form that starts a warm job. `sent` has the fields to show again. */
 export function renderWarmForm(context: ConsolePageContext, sent?: URLSearchParams): HtmlMarkup {
@@ -46,7 +53,7 @@ ${PLATFORMS.map((name) => html`<label><input type="checkbox" name="platform" val
 
 /** @throws MirrorError `REQUEST_INVALID` */
 export function readWarmForm(form: URLSearchParams): WarmRequest {
-  const text = (form.get('text') ?? '').replaceAll('\r\n', '\n').replaceAll('\uFEFF', '')
+  const text = readPastedText(form)
   if (text.trim() === '') throw createInvalidRequestError(['paste a lock file or a list'])
   if (text.length > MAX_TEXT_LENGTH)
     throw createInvalidRequestError(['the text is larger than 1 MB; use "terramirror warm"'])
@@ -61,6 +68,25 @@ export function readWarmForm(form: URLSearchParams): WarmRequest {
   return parsed.data
 }
 
+/** If an error names an entry of the form's request, returns one that names the line of the list instead. */
+export function withWarmListLines(error: unknown, form: URLSearchParams): unknown {
+  if (!hasErrorCode(error, 'REQUEST_INVALID') || error.message.search(REQUEST_ENTRY) < 0) return error
+  const list = tryOrUndefined(() => parseWarmListWithLines(readPastedText(form), nameLine))
+  const toLine = (entry: string, kind: keyof WarmRequestItems, index: string) => {
+    const line = list?.lines[kind][Number(index)]
+    return line === undefined ? entry : nameLine(line)
+  }
+  return invalidRequestError(error.message.replaceAll(REQUEST_ENTRY, toLine))
+}
+
+function nameLine(line: number): string {
+  return `Line ${line}`
+}
+
+function readPastedText(form: URLSearchParams): string {
+  return (form.get('text') ?? '').replaceAll('\r\n', '\n').replaceAll('\uFEFF', '')
+}
+
 function readText(text: string, platforms: readonly string[]): object {
   // As a list, it would be empty. As a lock file, it is rejected with the reason.
   if (isFlattenedLockFile(text)) return { lockFiles: [text] }
@@ -68,6 +94,6 @@ function readText(text: string, platforms: readonly string[]): object {
   if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: splitLockFiles(text) }
   // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
   if (/(?:^|\n)[^#\n]*\{/.test(text)) return { configuration: { 'main.tf': text } }
-  const list = parseWarmList(text, 'line')
+  const list = parseWarmListWithLines(text, nameLine).items
   return { ...list, providers: list.providers.map((each) => addRequestPlatforms(each, platforms)) }
 }

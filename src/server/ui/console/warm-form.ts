@@ -1,6 +1,7 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
+import { findWarmPlanFailure } from '../../../admin-api/job-failure.ts'
 import type { WarmDryRunResponse } from '../../../admin-api/warm.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { type HtmlContent, renderErrorNotice, renderPageHeading } from '../elements.ts'
@@ -12,7 +13,7 @@ import {
   type RenderedConsolePage,
   stripDefaultOrigin,
 } from './console-page.ts'
-import { readWarmForm, renderWarmForm } from './warm-form-fields.ts'
+import { readWarmForm, renderWarmForm, withWarmListLines } from './warm-form-fields.ts'
 
 type WarmPlan = DeepReadonly<WarmDryRunResponse>
 
@@ -29,7 +30,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
       const plan = await context.operations.warm.plan({ ...readWarmForm(form), dryRun: true }, context.signal)
       return renderPlanPage(context, form, plan)
     } catch (error) {
-      const problem = context.report(error)
+      const problem = context.report(withWarmListLines(error, form))
       return { ...renderFormPage(context, form, renderErrorNotice(problem)), status: problem.status }
     }
   },
@@ -51,7 +52,10 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
   const { fetch = [], held = [] } = Object.groupBy(plan.items, ({ outcome }) => outcome)
   const failures = listFailures(context, plan)
   const warnings = (plan.coverage?.warnings ?? []).map(({ reason, remedy }) => `Warning: ${reason}. ${remedy}`)
-  const problems = [...failures, ...warnings]
+  const hidden = plan.items
+    .filter(({ isHidden }) => isHidden)
+    .map(({ item, reason }) => `Clients cannot install ${stripDefaultOrigin(context, item)}: ${reason}.`)
+  const problems = [...failures, ...hidden, ...warnings]
   const shownProblems = problems.slice(0, MAX_LISTED)
   if (problems.length > MAX_LISTED) shownProblems.push(`There are ${problems.length - MAX_LISTED} more problems.`)
 
@@ -61,10 +65,10 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
     return { ...renderFormPage(context, form, notice), status: 422 }
   }
 
-  // An item to fetch has a reason only if its dependencies are unknown.
-  const unreadModules = fetch.filter(({ reason }) => reason !== undefined).length
+  const unreadModules = fetch.filter(({ hasUnknownDependencies }) => hasUnknownDependencies).length
   const count = `${formatCountWithNoun(fetch.length, 'item')}${unreadModules > 0 ? ' and any dependencies' : ''}`
-  const canSucceed = held.length > 0 && failures.length === 0
+  const willFail = findWarmPlanFailure(plan, { strict: true }) !== undefined
+  const canSucceed = held.length > 0 && !willFail
   // A job that succeeds ends the alert about the last one, even if it fetches nothing.
   const button = fetch.length > 0 ? `Fetch ${count}` : canSucceed && 'Run it anyway'
   return renderConfirmationPage(context, {
@@ -77,6 +81,7 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
       fetch.length > 0 && describeSize(plan, fetch.length),
       held.length > 0 && `Already cached: ${formatCountWithNoun(held.length, 'item')}.`,
       ...shownProblems,
+      willFail && fetch.length > 0 && html`<strong>The job will fail</strong>, but what it fetches stays cached.`,
     ],
     action: 'warm',
     fields: [...form].filter(([name]) => name !== 'csrf'),
@@ -90,7 +95,7 @@ function listFailures(context: ConsolePageContext, { items, coverage }: WarmPlan
   const uncovered = (coverage?.notCovered ?? []).filter(({ item }) => item === undefined)
   return [
     ...failed.map(({ item, reason }) => `${stripDefaultOrigin(context, item)} cannot be fetched: ${reason}`),
-    ...uncovered.map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
+    ...uncovered.map(({ reason, remedy }) => `Not covered: ${reason}. ${remedy}`),
   ]
 }
 

@@ -109,8 +109,20 @@ async function updateFrom(
   const followed = findMovedTags(before, after)
   const cachedReleases = getReleaseTags(after)
   const hasChangedRelease = [...cachedReleases].some(([tag, commit]) => offered.tags.get(tag)?.commit !== commit)
+  const deletedReleases = [...cachedReleases]
+    .filter(([tag]) => !offered.tags.has(tag))
+    .map(([tag, cached]) => ({ tag, cached, offered: undefined }))
   const { lacksPinned } = changes
-  return { isChanged, releases: cachedReleases, moved, hasChangedRelease, overruled, followed, lacksPinned }
+  return {
+    isChanged,
+    releases: cachedReleases,
+    moved,
+    deleted: deletedReleases,
+    hasChangedRelease,
+    overruled,
+    followed,
+    lacksPinned,
+  }
 }
 
 /** Tags each pinned commit that the changes would make unreachable. Fetches pinned commits that the copy lacks. */

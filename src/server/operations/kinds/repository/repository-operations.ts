@@ -12,7 +12,7 @@ import type { RepositoryParts } from '../../../mirror/repositories/repository-pa
 import type { IncomingGitBundle, MovedTag } from '../../../upstream/git-repository-store.ts'
 import type { AuditEffects } from '../../audit/audited-change.ts'
 import type { BackgroundJobItemOutcome } from '../../jobs/job.ts'
-import { readCachedRefs, readIfRepositoryCached } from './cached-refs.ts'
+import { readCachedRefs, readIfRepositoryCached, readServedReleaseTags } from './cached-refs.ts'
 import { withRefAudit } from './ref-audit.ts'
 import { explainRepository, explainUnservedRepository } from './repository-explanation.ts'
 import { listRepositories, repositoryNotCachedError } from './repository-listing.ts'
@@ -54,6 +54,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     all: (prefix?: string) => parts.space.list(prefix),
     find: withResolvedAddress(({ space }, address) => space.find(address), { isLookup: true }),
     releaseTags: (address: RepositoryAddress) => parts.tags.read(address),
+    servedReleaseTags: readServedReleaseTags.bind(undefined, parts),
     list: listRepositories.bind(undefined, parts),
     explain: withResolvedAddress(explainRepository, { isLookup: true }),
     refresh: refreshRepository.bind(undefined, parts),
