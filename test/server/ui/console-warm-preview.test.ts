@@ -34,7 +34,7 @@ const preview = async (text: string, platform = LINUX) =>
 /** Publishes a provider for both platforms, and returns a lock file with only the `h1:` hash of the Linux package. */
 async function publishAndLock(name: string) {
   const release = await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms: [LINUX, MAC] })
-  const h1 = await release.package(LINUX).h1()
+  const { h1 } = release.package(LINUX)
   const text = `provider "${REGISTRY_HOST}/acme/${name}" {\n  version = "1.0.0"\n  hashes = ["${h1}"]\n}\n`
   const file = join(mirror.directory, `${name}.hcl`)
   await writeFile(file, text)
