@@ -54,16 +54,56 @@ export function renderEmptyState(title: string, advice: HtmlContent): HtmlMarkup
   return html`<div class="empty"><h2>${title}</h2>${advice}</div>`
 }
 
-/** Links to the neighboring pages of a list, whose query parameter is `cursor`. */
+const PAGER_TAG = '<nav class="pager" aria-label="Pages"'
+/** The query parameter with the cursors of the pages that led to this one. The first page has an empty cursor. */
+const TRAIL = 'back'
+/** Reverse proxies limit the length of a URL. */
+const MAX_TRAIL_LENGTH = 2_000
+
+type PageCursor = string | undefined
+
+/**
+ * Links to the neighboring pages of a list, whose query parameter is `cursor`. A list that can only be read forward has
+ * no `previous`, so its links carry the way back.
+ */
 export function renderPager(
   url: URL,
   summary: HtmlContent,
-  cursors: { next?: string | undefined; previous?: string | undefined },
+  cursors: { next: PageCursor } | { next: PageCursor; previous: PageCursor },
   fragment = '',
 ): HtmlMarkup {
-  const link = (label: string, cursor: string | undefined) =>
-    cursor !== undefined && html`<a class="button" href="${updateQueryString(url, { cursor })}${fragment}">${label}</a>`
-  return html`<nav class="pager" aria-label="Pages"><span>${summary}</span><div>${link('Previous', cursors.previous)}${link('Next', cursors.next)}</div></nav>`
+  const link = (label: string, cursor: PageCursor, trail: readonly string[] = []) =>
+    cursor !== undefined &&
+    html`<a class="button" href="${updateQueryString(url, { cursor })}${encodeTrail(trail)}${fragment}">${label}</a>`
+  const trail = url.searchParams.getAll(TRAIL)
+  const current = url.searchParams.get('cursor') ?? ''
+  const links =
+    'previous' in cursors
+      ? [link('Previous', cursors.previous), link('Next', cursors.next)]
+      : [link('Previous', trail.at(-1), trail.slice(0, -1)), link('Next', cursors.next, [...trail, current])]
+  if (!links.some(Boolean)) return html`<div class="pager"><span>${summary}</span></div>`
+  return html`${raw(PAGER_TAG)}><span>${summary}</span><div>${links}</div></nav>`
+}
+
+/** Leaves out the oldest cursors if there are too many. */
+function encodeTrail(trail: readonly string[]): string {
+  let encoded = ''
+  for (const cursor of trail.toReversed()) {
+    const longer = `&${new URLSearchParams({ [TRAIL]: cursor })}${encoded}`
+    if (longer.length > MAX_TRAIL_LENGTH) break
+    encoded = longer
+  }
+  return encoded
+}
+
+/** Makes the first pager of a page the target of a link, with which a keyboard skips the rows. */
+export function linkToFirstPager(main: HtmlMarkup): { main: HtmlMarkup; skipLink: HtmlContent } {
+  const text = String(main)
+  if (!text.includes(PAGER_TAG)) return { main, skipLink: false }
+  return {
+    main: raw(text.replace(PAGER_TAG, `${PAGER_TAG} id="page-links" tabindex="-1"`)),
+    skipLink: html`<a class="skip" href="#page-links">Skip to the page links</a>`,
+  }
 }
 
 /** The pager of a list that can only be read forward. */
@@ -93,9 +133,9 @@ export function paginateRows<Row>(rows: readonly Row[], url: URL, keyOf: (row: R
   }
 }
 
-/** A link to the same page with other query parameters. Empty ones are left out, and so is the old cursor. */
+/** A link to the same page with other query parameters. Empty ones are left out, and so are the old cursors. */
 export function updateQueryString({ searchParams }: URL, changes: Readonly<Record<string, string>>): string {
-  const all = Object.entries({ ...Object.fromEntries(searchParams), cursor: '', ...changes })
+  const all = Object.entries({ ...Object.fromEntries(searchParams), cursor: '', [TRAIL]: '', ...changes })
   return `?${new URLSearchParams(all.filter(([, value]) => value !== ''))}`
 }
 

@@ -3,6 +3,7 @@ import { html, raw } from 'hono/html'
 import type { HtmlPageResponse } from '../http/routes/page-routes.ts'
 import type { HtmlMarkup } from './code-block.ts'
 import { CONTENT_PAGE_CSS } from './content-style.ts'
+import { linkToFirstPager } from './elements.ts'
 import { COPY_BUTTON_SCRIPT } from './script.ts'
 import { BASE_CSS } from './style.ts'
 
@@ -26,16 +27,10 @@ export interface PageLayoutOptions {
 }
 
 /** Renders a whole page. Style and script are inline, so that visitors who are not signed in get them too. */
-export function renderPageLayout({
-  title,
-  header,
-  main,
-  footer,
-  allows = [],
-  ...own
-}: PageLayoutOptions): HtmlPageResponse {
+export function renderPageLayout({ title, header, footer, allows = [], ...own }: PageLayoutOptions): HtmlPageResponse {
   const style = BASE_CSS + (own.style ?? CONTENT_PAGE_CSS)
   const script = `${COPY_BUTTON_SCRIPT};${own.script ?? ''}`
+  const { main, skipLink } = linkToFirstPager(own.main)
   const page = html`<!doctype html>
 <html lang="en">
 <head>
@@ -47,7 +42,7 @@ export function renderPageLayout({
 <style>${raw(style)}</style>
 </head>
 <body>
-<a class="skip" href="#main">Skip to content</a>
+<a class="skip" href="#main">Skip to content</a>${skipLink}
 <header class="bar">${header}</header>
 <main id="main">
 ${main}

@@ -62,8 +62,7 @@ export async function renderAuditPage(context: ConsolePageContext): Promise<Rend
     const table = items.length === 0 ? renderEmptyState(none, false) : entryTable(context, items)
     if (next === undefined && previous === undefined) return html`${note}${table}`
     const newest = previous !== undefined && html`<a href="${updateQueryString(url, {})}">Back to the first page</a>`
-    return html`${note}<p><a href="#pages">Skip to the page links</a></p>
-${table}<div id="pages" tabindex="-1">${renderPager(url, newest, { next, previous })}</div>`
+    return html`${note}${table}${renderPager(url, newest, { next, previous })}`
   })
   const field = (label: string, name: string, type: 'search' | 'date', placeholder?: string) =>
     html`<label>${label}<input type="${type}" name="${name}" value="${getParam(name)}"${placeholder && html` placeholder="${placeholder}"`}></label>`

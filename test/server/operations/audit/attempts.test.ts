@@ -151,7 +151,7 @@ test('the audit page links to its pager above the entries, and has Previous from
   await Promise.all(Array.from({ length: 60 }, () => requestAdmin(mirror, '/pins/many', { method: 'DELETE', token })))
   const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
   const { html } = await open('audit?target=many')
-  expect(html).toMatch(/href="#pages".*<table.*id="pages"/s)
+  expect(html).toMatch(/href="#page-links".*<table.*id="page-links"/s)
   expect(html).not.toContain('>Previous<')
   const [, next = ''] = /href="([^"]*)">Next/.exec(html) ?? []
   expect((await open(`audit${next.replaceAll('&amp;', '&')}`)).html).toContain('href="?target=many">Previous<')
