@@ -161,6 +161,19 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     }
   })
 
+  test('a failed sign-in offers another that leads to the requested page', async () => {
+    for (const base of [mirror.url, `${mirror.adminUrl}console/`])
+      expect((await signIn('eve', base, 'page?q=a')).text).toContain('sso?next=page%3Fq%3Da"')
+  })
+
+  test('a sign-in in a second tab ends the session whose cookie it replaces', async () => {
+    for (const base of [mirror.url, `${mirror.adminUrl}console/`]) {
+      const [first, second] = [await signIn('olga', base), await authorize('olga', base)]
+      const { cookie } = await open(second.callback, `${first.cookie}; ${second.cookie}`)
+      expect([(await open(base, first.cookie)).status, (await open(base, cookie)).status]).toEqual([401, 200])
+    }
+  })
+
   test('a configured response_mode=form_post is not sent to the OIDC provider', async () => {
     await reconfigure({ login: { parameters: { response_mode: 'form_post' } } })
     expect((await open(`${mirror.url}sso`)).location).toMatch(/^(?!.*response_mode).*state=/)
@@ -316,6 +329,6 @@ describe.runIf(hasPrograms('glewlwyd'))('browser single sign-on', { timeout: 120
     expect([status, text.includes('Sign in with your company account')]).toEqual([502, true])
     await reconfigure({})
     for (const base of [mirror.url, `${mirror.adminUrl}console/`])
-      expect((await open(`${base}sso`)).text).toContain('UPSTREAM_UNREACHABLE')
+      expect((await open(`${base}sso?next=page`)).text).toMatch(/UPSTREAM_UNREACHABLE.*sso\?next=page"/s)
   })
 })

@@ -55,15 +55,13 @@ export async function finishBrowserSignIn<Env extends HonoNodeEnv>(
   login: BrowserLogin,
 ): Promise<SignedInUser & { next: string; isSecure: boolean }> {
   const { fields } = recordMatchedRoute(context)
-  const name = PENDING_COOKIE + context.req.query('state')
-  const cookie = /^[\w-]+$/.test(name) ? getCookie(context, name) : undefined
-  const { data: pending } = PendingSignInSchema.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url')))
+  const pending = readPendingSignIn(context)
   if (pending === undefined) {
     const message = 'this sign-in was not started in this browser, is already complete, or took too long; sign in again'
     throw new MirrorError('SIGN_IN_FAILED', message, {})
   }
   const isSecure = pending.redirectUri.startsWith('https:')
-  setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
+  setHttpOnlyCookie(context, namePendingCookie(context), '', { lifetimeMs: 0, isSecure })
   const signedIn = await login.finish(pending, new URL(context.req.url).search)
   Object.assign(fields, { caller: signedIn.account.name }, signedIn.holder)
   return { ...signedIn, next: parseReturnToPath(pending.next), isSecure }
@@ -71,16 +69,33 @@ export async function finishBrowserSignIn<Env extends HonoNodeEnv>(
 
 /** False if a browser returns from a sign-in that is over, as it does after the back button or from a bookmark. */
 export function hasPendingBrowserSignIn(context: Context): boolean {
-  return PENDING_COOKIE + context.req.query('state') in getCookie(context)
+  return namePendingCookie(context) in getCookie(context)
+}
+
+/** The page that a step of signing in leads to in the end. Empty if the browser has dropped its pending sign-in. */
+export function findPageAfterSignIn(context: Context): string {
+  const isCallback = context.req.path.endsWith('/callback')
+  return parseReturnToPath(isCallback ? readPendingSignIn(context)?.next : context.req.query('next'))
+}
+
+function readPendingSignIn(context: Context): z.infer<typeof PendingSignInSchema> | undefined {
+  const name = namePendingCookie(context)
+  const cookie = /^[\w-]+$/.test(name) ? getCookie(context, name) : undefined
+  return PendingSignInSchema.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url'))).data
+}
+
+function namePendingCookie({ req }: Context): string {
+  return PENDING_COOKIE + req.query('state')
 }
 
 /**
- * A query string with the page to open after signing in: this request's `next`, or else its own page. Empty if there is
- * no such page.
+ * A query string with the page to open after signing in: the one that a step of signing in leads to, or else this
+ * request's own page. Empty if there is no such page.
  */
-export function formatReturnToQuery({ req }: Pick<Context, 'req'>): string {
-  const { pathname, search } = new URL(req.url)
-  const next = parseReturnToPath(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
+export function formatReturnToQuery(context: Context): string {
+  const { pathname, search } = new URL(context.req.url)
+  const isSigningIn = ['/sign-in', '/sso', '/callback'].includes(pathname)
+  const next = isSigningIn ? findPageAfterSignIn(context) : parseReturnToPath(pathname.slice(1) + search)
   return next && `?${new URLSearchParams({ next })}`
 }
 

@@ -40,9 +40,12 @@ export function createBrowserSignInRoutes(parts: BrowserSignInRouteParts): Hono<
   routes.get('/callback', async (context) => {
     const login = browserLogin()
     if (login === undefined) return await context.notFound()
-    const session = sessions.find(getCookie(context, CATALOG_SESSION_COOKIE) ?? '', login.accounts)
+    const cookie = getCookie(context, CATALOG_SESSION_COOKIE) ?? ''
+    const session = sessions.find(cookie, login.accounts)
     if (session && !hasPendingBrowserSignIn(context)) return sendNoStoreRedirect(context, './')
     const { account, holder, next, isSecure } = await finishBrowserSignIn(context, login)
+    // The new cookie replaces this one, so signing out could not end its session.
+    if (session) sessions.end(cookie)
     setHttpOnlyCookie(context, CATALOG_SESSION_COOKIE, sessions.start(account, holder), {
       lifetimeMs: sessions.lifetimeMs(),
       isSecure,

@@ -79,10 +79,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       void this.#recordMissingRole(context, { who: operator.name })
       throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
     }
-    setHttpOnlyCookie(context, this.#nameCookie(context), this.#sessions.start(asOwner(operator)), {
-      lifetimeMs: this.#sessions.lifetimeMs(),
-      isSecure: usesHttps(incoming),
-    })
+    this.#replaceSession(context, this.#sessions.start(asOwner(operator)), usesHttps(incoming))
     return sendNoStoreRedirect(context, `./${next}`)
   }
 
@@ -109,10 +106,7 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
         `the account ${getOidcTokenHolderName(holder)} matches the identity ${account.name}, which has ${role}`,
       )
     }
-    setHttpOnlyCookie(context, this.#nameCookie(context), this.#sessions.start(account, holder), {
-      lifetimeMs: this.#sessions.lifetimeMs(),
-      isSecure,
-    })
+    this.#replaceSession(context, this.#sessions.start(account, holder), isSecure)
     return sendNoStoreRedirect(context, `./${next}`)
   }
 
@@ -123,6 +117,12 @@ export class ConsoleSignIn<Env extends HonoNodeEnv> {
       setHttpOnlyCookie(context, name, '', { lifetimeMs: 0, isSecure })
     }
     return sendNoStoreRedirect(context, './')
+  }
+
+  /** Ends the browser's earlier sessions, because signing out cannot end one whose cookie was overwritten. */
+  #replaceSession(context: Context<Env>, cookie: string, isSecure: boolean): void {
+    for (const earlier of this.#listSessions(context)) this.#sessions.end(earlier.cookie)
+    setHttpOnlyCookie(context, this.#nameCookie(context), cookie, { lifetimeMs: this.#sessions.lifetimeMs(), isSecure })
   }
 
   /**
