@@ -48,6 +48,7 @@ describe('the catalog', () => {
 
   test.each([
     ['WIDGET 1.1 linux', 'acme/widget'],
+    ['terraform-provider-widget', 'acme/widget'],
     ['widget darwin', 'No cached provider matches'],
     ['terraform', 'No cached provider matches'],
     ['acme/wigdet', 'Did you mean acme/widget'],
@@ -55,6 +56,19 @@ describe('the catalog', () => {
     const { text } = await fetchHtmlPage(mirror, `/browse/providers?${new URLSearchParams({ q })}`)
     expect(text).toContain(expected)
     expect(text).not.toContain('red/secret')
+  })
+
+  test.each([
+    ['acme/net/aws//modules/endpoints', true],
+    [`${SHARED_REGISTRY_HOST}/acme/net/aws//modules/endpoints 1.0`, true],
+    ['terraform-aws-net', true],
+    ['https://github.com/acme/terraform-aws-net.git?ref=v1.0.0', true],
+    ['other/terraform-aws-net', false],
+    ['terraform-google-net', false],
+    ['terraform', false],
+  ])('a search for the module source or repository name "%s" finds the module: %s', async (q, isFound) => {
+    const { text } = await fetchHtmlPage(mirror, `/browse/modules?${new URLSearchParams({ q })}`)
+    expect(text.includes('1 module, last used first')).toBe(isFound)
   })
 
   test('shows which platforms of a version are cached, available, or neither', async () => {

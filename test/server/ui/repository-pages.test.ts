@@ -10,12 +10,13 @@ test.runIf(hasPrograms('git'))(
   'a cloned repository is in the catalog with its tags, and in the console with its caller',
   async () => {
     await using testbed = await GitTestbed.open()
-    await testbed.publish('net')
+    const repository = await testbed.publish('net')
+    for (const tag of ['vpc/v1.2.0', '9.0.0', 'v10.0.0-rc1']) repository.git('tag', tag)
     await using mirror = await testbed.start({ page: { catalog: 'all' } })
     await testbed.clone(mirror, 'net')
     expect((await fetchHtmlPage(mirror, '/browse/repositories')).text).toContain('git/acme/net')
     expect((await fetchHtmlPage(mirror, `/browse/repositories/${REGISTRY_HOST}/git/acme/net`)).text).toContain(
-      `${getGitItemName('net')}.git?ref=v1.0.0`,
+      `${getGitItemName('net')}.git?ref=9.0.0`,
     )
     expect((await fetchHtmlPage(mirror, '/')).html).toContain('insteadOf')
 
