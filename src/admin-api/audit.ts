@@ -13,7 +13,13 @@ const dateOrTime = z.union([z.iso.date(), z.iso.datetime({ offset: true })], {
 /** `GET /audit`. An entry must match all filters. Letter case is ignored. */
 export const AuditQuery = paginationQuerySchema.extend({
   who: z.string().max(300).optional().describe('A part of the operator, identity, subject, source address or signer.'),
-  action: z.string().max(64).optional().describe('The start of the action: `purge` also finds `purgeModule`.'),
+  action: z
+    .string()
+    .max(64)
+    .optional()
+    .describe(
+      'The start of the action: `purge` also finds `purgeModule`. Or the words of the console for it, such as `purged`.',
+    ),
   target: z.string().max(512).optional().describe('A part of the target, or of one of `versions` and `kept`.'),
   result: z.enum(AUDIT_RESULTS).optional(),
   since: dateOrTime.optional().describe('The earliest date or time. Dates are in UTC.'),
@@ -58,7 +64,7 @@ export const AuditLogLine = z.object({
   result: z.enum(AUDIT_RESULTS),
   code: z.string().optional(),
   requestId: z.string(),
-  /** How many requests without a valid token this line counts. */
+  /** How many requests without a valid token, or without a role, this line counts. */
   attempts: z.int().optional(),
 })
 export type AuditLogLine = z.infer<typeof AuditLogLine>
@@ -81,7 +87,10 @@ export type AuditCoverage = z.infer<typeof AuditCoverage>
 export const AuditPage = createPaginatedSchema(AuditLogLine).extend({ coverage: AuditCoverage })
 
 /** Returns the first `max` versions of an entry, followed by a count of the rest. */
-export function truncateAuditVersions({ versions = [], versionCount = 0 }: AuditLogLine, max?: number): string[] {
+export function truncateAuditVersions(
+  { versions = [], versionCount = 0 }: Pick<AuditLogLine, 'versions' | 'versionCount'>,
+  max?: number,
+): string[] {
   const shown = versions.slice(0, max)
   const more = Math.max(versionCount, versions.length) - shown.length
   return more > 0 ? [...shown, `and ${more} more`] : shown

@@ -45,11 +45,12 @@ export function createAdminRequestListener(
       // `doctor` checks that a token is required. It tries none, so that is no attempt to get in.
       if (caller.refusal === 'missing' && incoming.headers[DIAGNOSTIC_REQUEST_HEADER.toLowerCase()]) return error
       observer.tokenRejected(caller.refusal)
-      void audit.recordUnauthorized({
+      const attempt = {
         client: getAuditClientAddress(incoming),
         requestId,
         ...('error' in caller && caller.name && { who: caller.name }),
-      })
+      }
+      void audit.recordUnauthorized(attempt, 'lacksRole' in caller ? 'ROLE_INSUFFICIENT' : 'UNAUTHORIZED')
       return error
     },
   })

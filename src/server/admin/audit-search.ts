@@ -6,6 +6,7 @@ import { replaceVersionAtSignWithSpace } from '../../terraform/protocol/item-add
 import type { CursorPage } from '../cache/cursor-page.ts'
 import { stripPlatformFromName } from '../cache/inventory/import-times.ts'
 import { AUDIT_INTERRUPTED, type AuditLog } from '../operations/audit/audit-log.ts'
+import { chooseAuditVerb } from '../operations/audit/audit-verb.ts'
 import type { PaginationOptions } from './operations.ts'
 import { createInvalidRequestError } from './request-problems.ts'
 
@@ -139,11 +140,16 @@ function createFilter({ who, action, target, result, since, until }: AuditFilter
     until === undefined ? Number.POSITIVE_INFINITY : Date.parse(until) + (until.includes('T') ? 0 : DAY_MS - 1)
   return (line) =>
     [line.who, line.identity, line.subject, line.client, line.signer].some((name) => fold(name).includes(fold(who))) &&
-    fold(line.action).startsWith(fold(action)) &&
+    matchesAction(line, fold(action)) &&
     matchesTarget(line) &&
     (result === undefined || line.result === result) &&
     Date.parse(line.at) >= first &&
     Date.parse(line.at) <= last
+}
+
+/** Words match only from their start, so that `pin` does not find "Unpinned". */
+function matchesAction(line: AuditLogLine, text: string): boolean {
+  return fold(line.action).startsWith(text) || ` ${fold(chooseAuditVerb(line))}`.includes(` ${text}`)
 }
 
 /** Accepts the spellings that commands take. An entry about a whole repository is about each of its refs too. */

@@ -96,8 +96,6 @@ function whoCell({ who, identity, subject, client }: AuditLogLine): HtmlContent 
 
 function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
   const { action, requestId, part, signer, sha256, bans, kept, versions, versionCount = versions?.length } = line
-  const renderName = (name: string) => html`<div><small>${renderItemLink(context, name)}</small></div>`
-  const names = truncateAuditVersions(line).map(renderName)
   const effect = line.effect && (EFFECTS[line.effect] ?? line.effect)
   const signature = signer && html`<small>signed by ${signer}</small>`
   const checksum = sha256 && html`<small>SHA-256 <code>${sha256}</code></small>`
@@ -105,14 +103,22 @@ function whatCell(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
   const notes = [...(bans ?? []), ...accepted]
   return html`${renderAuditSentence(context, line)}${part && ', continued'} ${signature} ${checksum}
 ${notes.map((note) => html`<div><small>${note}</small></div>`)}
-${versionCount && versionList(versionCount, effect, names)}
-${kept && versionList(kept.length, EFFECTS.kept, kept.map(renderName))}
+${versionCount && versionList(context, { versions, versionCount, effect })}
+${kept && versionList(context, { versions: kept, versionCount: kept.length, effect: EFFECTS.kept })}
 <small>action ${action}, request <code>${requestId}</code></small>`
 }
 
-function versionList(count: number, effect: string | undefined, names: HtmlContent): HtmlMarkup {
-  const open = count <= SHOWN_VERSIONS && html` open`
-  const summary = [formatCountWithNoun(count, 'version'), effect].join(' ').trim()
+function versionList(
+  context: ConsolePageContext,
+  list: Pick<AuditLogLine, 'versions' | 'effect'> & { versionCount: number },
+): HtmlMarkup {
+  const { versions = [], versionCount, effect } = list
+  const names = truncateAuditVersions(list).map(
+    (name) => html`<div><small>${renderItemLink(context, name)}</small></div>`,
+  )
+  const hasWholeAddress = versions.some((name) => !name.includes(' '))
+  const open = versionCount <= SHOWN_VERSIONS && html` open`
+  const summary = [formatCountWithNoun(versionCount, hasWholeAddress ? 'item' : 'version'), effect].join(' ').trim()
   return html`<details${open}><summary>${summary}</summary>${names}</details>`
 }
 

@@ -2,31 +2,12 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import type { AuditLogLine } from '../../../admin-api/audit.ts'
 import { pluralize } from '../../../base/plural.ts'
-import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
+import { readAuditTarget, TARGET_WORDS } from '../../operations/audit/audit-target.ts'
+import { chooseAuditVerb } from '../../operations/audit/audit-verb.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { HtmlContent } from '../elements.ts'
 import { buildConsoleUrl, type ConsolePageContext, renderItemLink } from './console-page.ts'
 
-/** How a sentence starts if the operation is done, and after "Tried to". The first prefix of an action counts. */
-const VERBS: readonly (readonly [action: string, done: string, tried: string])[] = [
-  ['authenticate', '', 'sign in without a valid token'],
-  ['cancelJob', 'Cancelled', 'cancel'],
-  ['clearWanted', 'Cleared', 'clear'],
-  ['configure', 'Changed the settings', 'change the settings'],
-  ['export', 'Exported', 'export'],
-  ['importSeed', 'Imported the seed file', 'import the seed file'],
-  ['import', 'Imported', 'import'],
-  ['pin', 'Pinned', 'pin'],
-  ['publish', 'Published', 'publish'],
-  ['purge', 'Purged', 'purge'],
-  ['refresh', 'Refreshed', 'refresh'],
-  ['unpin', 'Unpinned', 'unpin'],
-  ['unpublish', 'Unpublished', 'unpublish'],
-  ['verifyEnded', 'Finished verifying', 'verify'],
-  ['verify', 'Started verifying', 'start verifying'],
-  ['warmEnded', 'Finished warming', 'warm'],
-  ['warm', 'Started warming', 'start warming'],
-]
 /** What an option says if it is set. Defaults are left out. */
 const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
   accept: () => 'accepting changed files',
@@ -49,43 +30,19 @@ const OPTIONS: Readonly<Record<string, (value: string) => HtmlContent>> = {
 /** The target of a request that was rejected before it was read is its path. */
 const ROUTE =
   /^(?:packages|modules|pins|jobs)\/|^(?:warm|verify|refresh|purge|repositories|(?:im|ex)port\S*|(?:un)?publish)$/
-const TARGET = new RegExp(
-  `^(.*?)(?:(${TARGET_WORDS.forget})|${TARGET_WORDS.query}(\\w+=\\S*))?` +
-    `(?:(?:${TARGET_WORDS.job}|${TARGET_WORDS.pinJob})(\\S+))?$`,
-  's',
-)
 const PURGE_TOTALS = new RegExp(`: (\\d+) items?, (\\d+)${TARGET_WORDS.bytes}$`)
 
 /** Says what an entry records. */
 export function renderAuditSentence(context: ConsolePageContext, line: AuditLogLine): HtmlMarkup {
-  const { subject, job, options } = readTarget(line)
+  const { subject, job, options } = readAuditTarget(line)
   const phrases = Object.entries(options).flatMap(([option, value]) => {
     const name = value === false ? `no-${option}` : option
     const phrase = value !== '' && Object.hasOwn(OPTIONS, name) && OPTIONS[name]?.([value].flat().join(', '))
     return phrase ? [html`, ${phrase}`] : []
   })
-  const verb = chooseVerb(line, subject, job)
+  const verb = chooseAuditVerb(line)
   const object = renderObject(context, line, subject)
   return html`${verb}${object && html` ${object}`}${phrases}${line.unchanged && ', which changed nothing'}${job && html` (${renderJob(job)})`}`
-}
-
-function chooseVerb(line: AuditLogLine, subject: string, job: string | undefined): string {
-  const { action, result, code, effect, part, unchanged } = line
-  if (action === 'authenticate' && code === 'ROLE_INSUFFICIENT')
-    return 'Tried to sign in without the role read or write'
-  const [, done, tried] = VERBS.find(([prefix]) => action.startsWith(prefix)) ?? [action, action, action]
-  const keptEverything = effect === 'kept' && part === undefined
-  if (result !== 'done' || unchanged || keptEverything) return `Tried to ${tried}`
-  const isPinSet = action === 'pin' && !subject.includes('/')
-  if (!isPinSet) return done
-  return job ? 'Asked to update' : 'Updated'
-}
-
-/** Takes the job and the options from the target only if the entry has no fields for them. */
-function readTarget(line: AuditLogLine) {
-  const [, subject = '', forget, query, job] = TARGET.exec(line.target) ?? []
-  const options = forget ? { forget: true } : Object.fromEntries(new URLSearchParams(query))
-  return { subject, job: line.job ?? job, options: line.options ?? options }
 }
 
 function renderObject(context: ConsolePageContext, { action, result }: AuditLogLine, target: string): HtmlContent {

@@ -76,6 +76,21 @@ test('a purge that keeps a pinned version has one entry, which is found by eithe
   expect(stdout).toMatch(/nothing changed\n.*\(removed: \S+ 1\.1\.0\), kept by a pin: \S+ 1\.0\.0\n$/)
 })
 
+test.each([
+  ['Purged', 'purge', true],
+  ['tried to purge', 'purge', true],
+  ['sign in', 'authenticate', true],
+  ['Updated', 'pin', true],
+  ['urged', 'purge', false],
+])(
+  'the action filter "%s" is compared with the console\'s words for %s, from the start of a word',
+  async (words, action, isFound) => {
+    const entries = await search({ action: words })
+    expect(entries.length > 0).toBe(isFound)
+    for (const entry of entries) expect(entry.action).toMatch(new RegExp(`^${action}`))
+  },
+)
+
 test('a purge that keeps more versions than fit in one entry starts with what it removed', async () => {
   const { open, read } = await createMemoryAuditLog()
   const change = new AuditedChange(await open(), 'purge')
