@@ -34,6 +34,11 @@ export const COPY_BUTTON_SCRIPT = `(() => {
   }
 })()`
 
+/** Ignores the second click of a double click on a button. Its request could reach another replica than the first. */
+export const SINGLE_SUBMIT_SCRIPT = `addEventListener('click', (event) => {
+  if (event.detail > 1 && event.target.closest('form[method=post] button')) event.preventDefault()
+})`
+
 /**
  * While a page shows a running job, refetches the page every second and updates the `data-live` elements. A notice says
  * when the page is out of date. Screen readers announce only that notice and the end of the job.

@@ -228,6 +228,26 @@ describe('forms', () => {
     expect(await readAudit()).toEqual(before)
   })
 
+  test('a double click runs an action once, and each response shows its result', async () => {
+    await mirror.archive(WIDGET, '1.0.1', LINUX)
+    const fields = { q: `${WIDGET} 1.0.1`, form: 'd0d0d0d0d0d0' }
+    const before = await readAudit()
+    const overlapping = await Promise.all([operator.post('purge', fields), operator.post('purge', fields)])
+    const cookie = `${operator.cookie}; ${overlapping[1].headers['set-cookie']?.[0]?.split(';')[0]}`
+    for (const { text } of [...overlapping, await operator.post('purge', fields, { cookie })])
+      expect(extractMainText(text)).toMatch(/Purged .* Deleted 1 archive/)
+    expect(await readAudit()).toHaveLength(before.length + 1)
+    const changed = await operator.post('purge', { ...fields, forget: 'on' }, { cookie })
+    expect(extractMainText(changed.text)).toMatch(/^ This form was already sent/)
+  })
+
+  test('a double click starts one job, and leads to it', async () => {
+    await mirror.archive(WIDGET, '1.0.1', LINUX)
+    const click = async () => (await operator.post('verify', { q: WIDGET, form: 'd1d1d1d1d1d1' })).headers.location
+    const [first, second] = await Promise.all([click(), click()])
+    expect([first, second]).toEqual([expect.stringMatching(/^job\?id=/), first])
+  })
+
   test('a form that starts a job counts as sent, but one that failed does not', async () => {
     const form = '0123456789ab'
     await mirror.archive(WIDGET, '1.0.1', LINUX)

@@ -115,6 +115,22 @@ describe('console sessions', () => {
     ])
   })
 
+  test('the sign-in page leads an operator who is signed in to the overview', async () => {
+    const response = await requestAdmin(mirror, '//console/sign-in', {
+      token: null,
+      headers: { cookie: writer.cookie },
+    })
+    expect([response.status, response.headers.location]).toEqual([303, './'])
+  })
+
+  test('a sign-in in a second tab ends the session whose cookie it replaces, unless it fails', async () => {
+    const { cookie, open } = await signInToConsole(mirror, getTestToken('oncall'))
+    await postConsoleForm(mirror, 'sign-in', { token: 'mistyped' }, { cookie })
+    expect((await open('pins')).status).toBe(200)
+    await postConsoleForm(mirror, 'sign-in', { token: getTestToken('oncall') }, { cookie })
+    expect((await open('pins')).status).toBe(401)
+  })
+
   test('signing in after a POST without a session leads to the overview', async () => {
     const { status, text } = await postConsoleForm(mirror, 'cancel', { id: 'x' })
     expect([status, text]).toEqual([401, expect.stringContaining('name="next" value=""')])
@@ -175,6 +191,14 @@ describe('console sessions', () => {
       401, 401, 200,
     ])
   })
+})
+
+test('the audit log tells a valid login without a role from an invalid token', async () => {
+  const token = issuer.jwt({ repository: 'acme/roleless' })
+  for (const each of [token, 'mistyped', token])
+    expect((await requestAdmin(mirror, '/stats', { token: each })).status).toBe(401)
+  const { text } = await writer.open('audit?who=roleless')
+  expect(text.match(/Tried to sign in without \w+ \w+/g)).toEqual(Array(2).fill('Tried to sign in without the role'))
 })
 
 describe('the overview page', () => {
@@ -329,6 +353,18 @@ describe('usage tracking', () => {
 })
 
 describe('console actions', () => {
+  test('Items marks what is pinned, and the audit log does not call a pinned address a version', async () => {
+    const listItems = async () => (await writer.open('items?q=widget')).text
+    expect(await listItems()).toContain('versions –')
+    await writer.post('pin', { q: 'acme/widget 5.0.0', set: 'marked' })
+    expect(await listItems()).toContain('versions Partly pinned')
+    await writer.post('pin', { q: 'acme/widget', set: 'marked' })
+    expect(await listItems()).toContain('versions Pinned')
+    expect((await writer.open('audit?action=pin')).text).toMatch(/1 item pinned .* 1 version pinned/)
+    await writer.post('unpin', { q: 'acme/widget' })
+    await writer.post('unpin', { q: 'acme/widget 5.0.0' })
+  })
+
   test('a purge previews how many archives it deletes and keeps pinned, and is audited', async () => {
     await writer.post('pin', { q: 'acme/widget 5.0.0', set: 'keep' })
     await writer.post('pin', { q: 'acme/net/aws', set: 'keep' })

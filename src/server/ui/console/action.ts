@@ -3,7 +3,7 @@ import type { AuditedChange } from '../../operations/audit/audited-change.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { type HtmlContent, renderBreakableName } from '../elements.ts'
 import { type ConsolePageContext, type RenderedConsolePage, renderPostForm } from './console-page.ts'
-import { createFormIdField } from './sent-forms.ts'
+import { type ConsoleActionResult, createFormIdField } from './sent-forms.ts'
 
 /** Something that an operator with write access does. */
 export interface ConsoleAction {
@@ -11,12 +11,12 @@ export interface ConsoleAction {
   readonly auditName: string
   /** Shows what `run` would do. */
   readonly preview?: (context: ConsolePageContext, form: URLSearchParams) => Promise<RenderedConsolePage>
-  /** Calls `change.begin`, then acts. Returns the result, or the URL of the page that shows it. */
+  /** Calls `change.begin`, then acts. */
   readonly run: (
     context: ConsolePageContext,
     form: URLSearchParams,
     change: AuditedChange,
-  ) => Promise<RenderedConsolePage | string>
+  ) => Promise<ConsoleActionResult>
 }
 
 export interface ConfirmationPageOptions {

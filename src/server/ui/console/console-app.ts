@@ -8,7 +8,7 @@ import { describeOperatorRoleSource, setRequestOperator } from '../../admin/oper
 import { limitRequestBodies } from '../../admin/request-limits.ts'
 import { createInvalidRequestError } from '../../admin/request-problems.ts'
 import { getRequestLogContext, recordMatchedRoute } from '../../http/requests/request-log-context.ts'
-import { parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/single-sign-on.ts'
+import { findPageAfterSignIn, parseReturnToPath, sendNoStoreRedirect } from '../../http/requests/single-sign-on.ts'
 import { type HtmlPageResponse, recordPageError, sendHtml, sendNoStoreBody } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
@@ -34,7 +34,7 @@ import { renderOverviewPage } from './overview-page.ts'
 import { renderPinSetListPage, renderPinSetPage } from './pin-pages.ts'
 import { renderConsoleSearchPage } from './search-page.ts'
 import { toSearchQuery } from './search-text.ts'
-import { isFormSent, markFormSent, renderSentFormPage } from './sent-forms.ts'
+import { SentForms } from './sent-forms.ts'
 import { buildUsageCsv, renderUsagePage } from './usage-page.ts'
 import { dismissWantedEntryConsoleAction, renderWantedListPage } from './wanted-page.ts'
 import { warmCacheConsoleAction } from './warm-form.ts'
@@ -87,6 +87,10 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     sendNoStoreRedirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
   )
   app.post('/console/sign-in', (context) => signInWithToken(context, signIn))
+  app.on('GET', ['/console/sso', '/console/callback'], (context, next) => {
+    context.set('next', findPageAfterSignIn(context))
+    return next()
+  })
   app.get('/console/sso', (context) => signIn.beginAtProvider(context))
   app.get('/console/callback', (context) => signIn.finishAtProvider(context))
   app.use(async (context, next) => {
@@ -111,8 +115,10 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     return await next()
   })
   const limit = limitRequestBodies()
+  const sentForms = new SentForms()
   for (const [name, render] of Object.entries(PAGES))
     app.get(`/console/${name}`, async (context) => show(context, await render(getPageContext(context))))
+  app.get('/console/sign-in', (context) => sendNoStoreRedirect(context, './'))
   app.get('/console/usage-csv', async (context) =>
     sendNoStoreBody(context, await buildUsageCsv(getPageContext(context)), {
       'Content-Type': 'text/csv; charset=utf-8; header=present',
@@ -128,7 +134,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     await readForm(context)
     return signIn.end(context)
   })
-  for (const [name, action] of Object.entries(ACTIONS)) addAction(app, name, action, { ...parts, limit })
+  for (const [name, action] of Object.entries(ACTIONS)) addAction(app, name, action, { ...parts, limit, sentForms })
   app.notFound(() => {
     throw new MirrorError('ROUTE_NOT_FOUND', 'the console has no such page', { baseUrl: '/console/' })
   })
@@ -149,7 +155,7 @@ function addAction(
   app: Hono<ConsoleEnv>,
   name: string,
   action: ConsoleAction,
-  parts: ConsoleParts & { limit: ReturnType<typeof limitRequestBodies> },
+  parts: ConsoleParts & { limit: ReturnType<typeof limitRequestBodies>; sentForms: SentForms },
 ): void {
   const { preview, run, auditName } = action
   const requireWriteRole = (context: Context<ConsoleEnv>): ConsolePageContext => {
@@ -173,13 +179,8 @@ function addAction(
     // An action names its target only when it begins, which a denied or invalid one never does.
     change.target = redactPasswordInNamePrefix(form.get('q') ?? form.get('id') ?? '')
     const pageContext = requireWriteRole(context)
-    if (isFormSent(context, form)) {
-      change.discard()
-      return show(context, renderSentFormPage(form))
-    }
-    const result = await run(pageContext, form, change)
-    const hasFailed = typeof result !== 'string' && result.status !== undefined
-    if (!hasFailed) markFormSent(context, form)
+    const { result, isRepeat } = await parts.sentForms.runOnce(context, form, () => run(pageContext, form, change))
+    if (isRepeat) change.discard()
     return typeof result === 'string' ? sendNoStoreRedirect(context, result) : show(context, result)
   })
 }

@@ -11,7 +11,7 @@ import type { HtmlMarkup } from '../code-block.ts'
 import { CONTENT_PAGE_CSS } from '../content-style.ts'
 import { type HtmlContent, renderBreakableName, renderErrorNotice } from '../elements.ts'
 import { renderBrandLink, renderMainNavigation, renderPageLayout } from '../layout.ts'
-import { LIVE_JOB_SCRIPT } from '../script.ts'
+import { LIVE_JOB_SCRIPT, SINGLE_SUBMIT_SCRIPT } from '../script.ts'
 
 /** An operator who is signed in to the console. */
 export interface ConsoleSession {
@@ -79,7 +79,7 @@ export function renderConsolePage(
     footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${hasWriteRole(context) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
 ${renderPostForm(context, 'sign-out', html`<button>Sign out</button>`)}`,
     style: STYLE,
-    script: LIVE_JOB_SCRIPT,
+    script: `${SINGLE_SUBMIT_SCRIPT};${LIVE_JOB_SCRIPT}`,
     allows: ['forms', 'fetch'],
   })
   return status === undefined ? page : { ...page, status }

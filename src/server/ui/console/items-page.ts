@@ -1,6 +1,7 @@
 import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operations/catalog/catalog.ts'
+import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
 import {
@@ -44,6 +45,7 @@ export async function renderItemListPage(context: ConsolePageContext): Promise<R
         html`<a href="${buildConsoleUrl('item', { q: address })}">${renderBreakableName(path)}</a> <small>${origin}</small>`,
     },
     kind !== 'repository' && CATALOG_NEWEST_VERSION_COLUMN,
+    { title: 'Pinned', style: 'short', cell: (row) => describePins(context, row) },
     { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
     { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
@@ -69,4 +71,10 @@ ${renderOriginSelect(page, query.origin)}
 <button class="primary">Show</button></form>
 ${page.rows.length === 0 ? empty : html`${list}${renderPager(url, formatCountWithNoun(page.total ?? 0, kind), page)}${renderDownloadsNote(context)}`}`
   return { title: 'Items', tab: 'Items', main }
+}
+
+function describePins({ catalog }: ConsolePageContext, { items }: CatalogEntry): string | undefined {
+  const pinned = items.filter((item) => catalog.isPinned(item)).length
+  if (pinned === 0) return undefined
+  return pinned === items.length ? 'Pinned' : 'Partly pinned'
 }
