@@ -1,37 +1,20 @@
 import { hash, randomBytes } from 'node:crypto'
-import { once } from 'node:events'
 import { mkdir, mkdtempDisposable } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { connect } from 'node:tls'
 import manifest from '../package.json' with { type: 'json' }
 import { requestAdmin } from '../test/fixtures/admin-client.ts'
-import { type InProcessTestMirror, type MirrorRequestOptions, startMirror } from '../test/fixtures/mirror-fixture.ts'
+import { type InProcessTestMirror, startMirror } from '../test/fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../test/fixtures/origin/origin.ts'
 import { createOriginSigningKey } from '../test/fixtures/origin/origin-key.ts'
 import { startReleaseSite } from '../test/fixtures/release-site.ts'
 import { TestJwtSigningKey } from '../test/server/access/issuer.ts'
 import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
-import {
-  COMPANY_CALLERS,
-  COMPANY_MODULES,
-  COMPANY_PROVIDERS,
-  type CompanyCaller,
-  GIT_HOST,
-  IN_HOUSE_HOST,
-  REGISTRY_HOST,
-  VENDOR_HOST,
-} from './company.ts'
-import { buildCompanyConfig, MINIMUM_AGE_DAYS } from './company-configuration.ts'
+import { COMPANY_CALLERS, type CompanyCaller, GIT_HOST, IN_HOUSE_HOST, REGISTRY_HOST, VENDOR_HOST } from './company.ts'
+import { buildCompanyConfig } from './company-configuration.ts'
+import { type CompanyCredentials, locateProvider, simulateInit } from './company-init.ts'
 import { scheduleAdminActions } from './company-operators.ts'
-import {
-  COMPANY_PLATFORMS,
-  daysAgo,
-  getCallerPlatform,
-  publishModules,
-  publishProviders,
-  publishRepository,
-} from './company-releases.ts'
+import { COMPANY_PLATFORMS, daysAgo, publishModules, publishProviders, publishRepository } from './company-releases.ts'
 
 const OLD_ENOUGH = { platforms: COMPANY_PLATFORMS, signedAt: daysAgo(10) }
 const SIZES = {
@@ -45,7 +28,7 @@ export interface ShowcaseMirror extends AsyncDisposable {
   readonly mirror: InProcessTestMirror
   readonly origin: TestOrigin
   /** The credentials of a CI job. */
-  readonly asJob: MirrorRequestOptions
+  readonly asJob: CompanyCredentials
   /** Admin tokens by role. */
   readonly tokens: { readonly write: string; readonly read: string }
 }
@@ -97,18 +80,15 @@ export async function startShowcaseMirror(
     if (done % 20 === 0) onProgress?.(`Running init: ${done} of ${runs.length} done`)
     daysBehind = age
     signal?.throwIfAborted()
-    await Promise.all(
-      listDownloads(caller, age).map((path) => download(mirror, path, getAuthHeaders(caller).authorization)),
-    )
+    await simulateInit(mirror, caller, age, { headers: getAuthHeaders(caller) })
     // Reading the history records the traffic under the current hour.
     await requestAdmin(mirror, '/usage?limit=1')
     await replayAdminActions(1 - age / Math.max(days, 1))
   }
   await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
-  // A version list makes the mirror look up the age of the newest release.
   const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
-  await mirror.index('hashicorp/aws', asJob)
-  await mirror.version('hashicorp/aws', '6.22.0', asJob)
+  // This init fails without a rejected request, because the version that it needs is too new to be listed.
+  await locateAsJob({ mirror, asJob }, 'hashicorp/aws', '6.22.0')
   await mirror.request((await site.publish('terraform', '1.13.5')).archive)
   if (repository !== undefined) {
     const { json } = await requestAdmin(mirror, '/warm', {
@@ -126,12 +106,14 @@ export async function startShowcaseMirror(
  * Gives the operator something to investigate: a bad signature, a damaged archive, a republished release, missing
  * versions and a failing origin.
  */
-export async function simulateIncidents({ origin, mirror, asJob }: ShowcaseMirror): Promise<void> {
+export async function simulateIncidents(showcase: ShowcaseMirror): Promise<void> {
+  const { origin, mirror, asJob } = showcase
   const listedKeys = [await createOriginSigningKey()]
   await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/beacon', version: '0.9.3', listedKeys })
-  await mirror.version('lumenfold/beacon', '0.9.3', asJob)
+  await locateAsJob(showcase, 'lumenfold/beacon', '0.9.3')
   await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/observability', version: '1.12.0' })
   origin.fault({ kind: 'archive', provider: 'lumenfold/observability' }, { wrongBytes: true })
+  await locateAsJob(showcase, 'lumenfold/observability', '1.12.0')
   // The mirror breaks off the download.
   await mirror.archive('lumenfold/observability', '1.12.0', 'linux_amd64', asJob).catch(() => undefined)
   await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: COMPANY_PLATFORMS })
@@ -139,6 +121,8 @@ export async function simulateIncidents({ origin, mirror, asJob }: ShowcaseMirro
     method: 'POST',
     body: { address: 'brightwharf/dockyard', version: '2.4.1' },
   })
+  await locateAsJob(showcase, 'hashicorp/random', '3.9.0')
+  await mirror.request(`/v1/modules/${REGISTRY_HOST}/terraform-aws-modules/vpc/aws/versions`, asJob)
   // After a failed init, exec asks the mirror why, which puts these on the wanted list.
   for (const requirement of [
     'hashicorp/random?version=3.9.0&platform=linux_amd64',
@@ -149,26 +133,8 @@ export async function simulateIncidents({ origin, mirror, asJob }: ShowcaseMirro
   await mirror.index(`${VENDOR_HOST}/lumenfold/waf`, asJob)
 }
 
-/** Discards the response in one reused buffer. An HTTP client would allocate gigabytes, which takes much longer. */
-async function download({ url, caPem }: InProcessTestMirror, path: string, authorization: string): Promise<void> {
-  const { host, port } = new URL(url)
-  const buffer = Buffer.alloc(16_384)
-  let start = ''
-  const callback = (length: number): boolean => {
-    start ||= buffer.toString('latin1', 0, length)
-    return true
-  }
-  const options = {
-    host: '127.0.0.1',
-    port: Number(port),
-    ca: caPem,
-    ecdhCurve: 'X25519',
-    onread: { buffer, callback },
-  }
-  const socket = connect(options).resume()
-  socket.write(`GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAuthorization: ${authorization}\r\nConnection: close\r\n\r\n`)
-  await once(socket, 'close', { signal: AbortSignal.timeout(300_000) })
-  if (!start.startsWith('HTTP/1.1 200')) throw new Error(`the mirror did not serve ${path}: ${start}`)
+function locateAsJob({ mirror, asJob }: Pick<ShowcaseMirror, 'mirror' | 'asJob'>, provider: string, version: string) {
+  return locateProvider(mirror, { address: `${REGISTRY_HOST}/${provider}`, version, platform: 'linux_amd64' }, asJob)
 }
 
 /**
@@ -182,16 +148,4 @@ function scheduleRuns(callers: readonly CompanyCaller[], days: number): { caller
     age,
     caller: callers[(ages.length - index) % callers.length] as CompanyCaller,
   }))
-}
-
-/** The requests of one `init`, without providers that were still too new that many days ago. */
-function listDownloads(caller: CompanyCaller, age: number): string[] {
-  return Object.entries(caller.uses).flatMap(([name, version]) => {
-    const address = name.includes('.') ? name : `${REGISTRY_HOST}/${name}`
-    if (name in COMPANY_MODULES) return `/v1/modules/${address}/${version}/archive/module.tar.gz`
-    // The mirror signs in-house providers by the real clock, so it cannot serve them in the past.
-    if (name.startsWith(IN_HOUSE_HOST) && age > 0) return []
-    if ((COMPANY_PROVIDERS[name]?.ages[version] ?? 0) - age < MINIMUM_AGE_DAYS) return []
-    return `/providers/${address}/${version}/${getCallerPlatform(caller)}/archive.zip`
-  })
 }

@@ -117,6 +117,21 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
   })
 
+  test('the demo has only rejections that a plain init causes', async () => {
+    const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
+    expect((await open('item?q=hashicorp/aws+6.22.0')).text).not.toContain('Rejected requests')
+    expect((await open('caller?name=acme/payments')).text).toMatch(/Hidden from this caller: 6\.22\.0/)
+  })
+
+  test('a double click sends a form once', async () => {
+    await using opened = await openConsole('console/pin?q=hashicorp/random+3.8.1')
+    const { page } = opened
+    // The page stays, as it does while a response is on its way.
+    await page.evaluate(`sent = 0; addEventListener('submit', (event) => { sent++; event.preventDefault() })`)
+    await page.getByRole('button', { name: 'Pin' }).dblclick()
+    expect(await page.evaluate('sent')).toBe(1)
+  })
+
   test('an operator follows a rejection to its explanation', async () => {
     await using opened = await openConsole('')
     const { page } = opened
