@@ -12,11 +12,13 @@ import { TestJwtSigningKey } from '../test/server/access/issuer.ts'
 import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
 import { COMPANY_CALLERS, type CompanyCaller, GIT_HOST, IN_HOUSE_HOST, REGISTRY_HOST, VENDOR_HOST } from './company.ts'
 import { buildCompanyConfig } from './company-configuration.ts'
-import { type CompanyCredentials, locateProvider, simulateInit } from './company-init.ts'
+import { type CompanyCredentials, locateProvider, simulateFailedExec, simulateInit } from './company-init.ts'
 import { scheduleAdminActions } from './company-operators.ts'
 import { COMPANY_PLATFORMS, daysAgo, publishModules, publishProviders, publishRepository } from './company-releases.ts'
 
 const OLD_ENOUGH = { platforms: COMPANY_PLATFORMS, signedAt: daysAgo(10) }
+/** The wanted list outlasts the history of rejections, which then shows only what a plain `init` causes. */
+const EXEC_FAILURE_AGE_DAYS = 10
 const SIZES = {
   full: { days: 30, callers: COMPANY_CALLERS, scale: 1 },
   /** For tests. */
@@ -62,7 +64,7 @@ export async function startShowcaseMirror(
   const getAuthHeaders = ({ name, team, isLaptop }: CompanyCaller) => ({
     authorization: `Bearer ${isLaptop ? getToken(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
   })
-  let daysBehind = days
+  let daysBehind = Math.max(days, EXEC_FAILURE_AGE_DAYS)
   const mirror = opened.use(
     await startMirror({
       origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY_HOST, VENDOR_HOST] },
@@ -75,6 +77,8 @@ export async function startShowcaseMirror(
   const replayAdminActions = scheduleAdminActions(mirror, (name) =>
     name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : getToken(name),
   )
+  const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
+  await simulateFailedExec(mirror, asJob)
   const runs = scheduleRuns(callers, days)
   for (const [done, { caller, age }] of runs.entries()) {
     if (done % 20 === 0) onProgress?.(`Running init: ${done} of ${runs.length} done`)
@@ -86,7 +90,6 @@ export async function startShowcaseMirror(
     await replayAdminActions(1 - age / Math.max(days, 1))
   }
   await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
-  const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
   // This init fails without a rejected request, because the version that it needs is too new to be listed.
   await locateAsJob({ mirror, asJob }, 'hashicorp/aws', '6.22.0')
   await mirror.request((await site.publish('terraform', '1.13.5')).archive)
@@ -103,8 +106,8 @@ export async function startShowcaseMirror(
 }
 
 /**
- * Gives the operator something to investigate: a bad signature, a damaged archive, a republished release, missing
- * versions and a failing origin.
+ * Gives the operator something to investigate: a bad signature, a damaged archive, a republished release and a
+ * failing origin.
  */
 export async function simulateIncidents(showcase: ShowcaseMirror): Promise<void> {
   const { origin, mirror, asJob } = showcase
@@ -121,14 +124,6 @@ export async function simulateIncidents(showcase: ShowcaseMirror): Promise<void>
     method: 'POST',
     body: { address: 'brightwharf/dockyard', version: '2.4.1' },
   })
-  await locateAsJob(showcase, 'hashicorp/random', '3.9.0')
-  await mirror.request(`/v1/modules/${REGISTRY_HOST}/terraform-aws-modules/vpc/aws/versions`, asJob)
-  // After a failed init, exec asks the mirror why, which puts these on the wanted list.
-  for (const requirement of [
-    'hashicorp/random?version=3.9.0&platform=linux_amd64',
-    'terraform-aws-modules/vpc/aws?version=7.0.0',
-  ])
-    await mirror.request(`/v1/client/explain/${REGISTRY_HOST}/${requirement}`, asJob)
   origin.fault({ host: VENDOR_HOST }, { status: 503 })
   await mirror.index(`${VENDOR_HOST}/lumenfold/waf`, asJob)
 }

@@ -119,7 +119,8 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
 
   test('the demo has only rejections that a plain init causes', async () => {
     const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
-    expect((await open('item?q=hashicorp/aws+6.22.0')).text).not.toContain('Rejected requests')
+    const codes = (await open('')).html.match(/(?<=<code>)[A-Z]+_[A-Z_]+(?=<)/g)
+    expect(codes?.sort()).toEqual(['CHECKSUM_MISMATCH', 'RELEASE_CHANGED', 'SIGNATURE_INVALID', 'UPSTREAM_STATUS'])
     expect((await open('caller?name=acme/payments')).text).toMatch(/Hidden from this caller: 6\.22\.0/)
   })
 

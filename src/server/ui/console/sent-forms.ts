@@ -30,7 +30,7 @@ export function createFormIdField(): readonly [string, string] {
  * result again. The others recognize the form by a cookie with the IDs of the last forms that were carried out.
  */
 export class SentForms {
-  /** By the digest of a form, which covers its session's CSRF token. Undefined after a failure, which may be retried. */
+  /** By the digest of a form, which covers its session's CSRF token. Undefined after a failure. */
   readonly #results = new LRUCache<string, Promise<ConsoleActionResult | undefined>>(maxEntries(MAX_RESULTS))
 
   /** Calls `run` unless the form was carried out before. Waits if that is happening now. */
@@ -70,7 +70,7 @@ function markFormSent<Env extends HonoNodeEnv>(context: Context<Env>, id: string
 /** The form may be old, so its result must not pass for a new one. */
 function addRepeatNote(result: ConsoleActionResult): ConsoleActionResult {
   if (typeof result === 'string') return result
-  const note = html`<p class="confirm note">This is the result from the first time that this form was sent. Nothing was done again.</p>`
+  const note = html`<p class="note">This is the result from the first time that this form was sent. Nothing was done again.</p>`
   return { ...result, main: html`${result.main}${note}` }
 }
 
