@@ -46,19 +46,6 @@ export async function locateProvider(
   return url ? new URL(url, `${mirror.url}providers/${address}/`).pathname : undefined
 }
 
-/** After an `init` that found no matching version, `exec` asks the mirror why, which fills the wanted list. */
-export async function simulateFailedExec(mirror: InProcessTestMirror, credentials: CompanyCredentials): Promise<void> {
-  const module = `${REGISTRY_HOST}/terraform-aws-modules/vpc/aws`
-  const provider = `${REGISTRY_HOST}/hashicorp/random`
-  for (const path of [
-    `/v1/modules/${module}/versions`,
-    `/v1/client/explain/${module}?version=7.0.0`,
-    `/providers/${provider}/index.json`,
-    `/v1/client/explain/${provider}?version=3.9.0&platform=linux_amd64`,
-  ])
-    await mirror.request(path, credentials)
-}
-
 async function installModule(
   mirror: InProcessTestMirror,
   address: string,

@@ -12,13 +12,11 @@ import { TestJwtSigningKey } from '../test/server/access/issuer.ts'
 import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
 import { COMPANY_CALLERS, type CompanyCaller, GIT_HOST, IN_HOUSE_HOST, REGISTRY_HOST, VENDOR_HOST } from './company.ts'
 import { buildCompanyConfig } from './company-configuration.ts'
-import { type CompanyCredentials, locateProvider, simulateFailedExec, simulateInit } from './company-init.ts'
+import { type CompanyCredentials, locateProvider, simulateInit } from './company-init.ts'
 import { scheduleAdminActions } from './company-operators.ts'
 import { COMPANY_PLATFORMS, daysAgo, publishModules, publishProviders, publishRepository } from './company-releases.ts'
 
 const OLD_ENOUGH = { platforms: COMPANY_PLATFORMS, signedAt: daysAgo(10) }
-/** The wanted list outlasts the history of rejections, which then shows only what a plain `init` causes. */
-const EXEC_FAILURE_AGE_DAYS = 10
 const SIZES = {
   full: { days: 30, callers: COMPANY_CALLERS, scale: 1 },
   /** For tests. */
@@ -64,7 +62,7 @@ export async function startShowcaseMirror(
   const getAuthHeaders = ({ name, team, isLaptop }: CompanyCaller) => ({
     authorization: `Bearer ${isLaptop ? getToken(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
   })
-  let daysBehind = Math.max(days, EXEC_FAILURE_AGE_DAYS)
+  let daysBehind = days
   const mirror = opened.use(
     await startMirror({
       origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY_HOST, VENDOR_HOST] },
@@ -77,8 +75,6 @@ export async function startShowcaseMirror(
   const replayAdminActions = scheduleAdminActions(mirror, (name) =>
     name.includes('/') ? issuer.jwt({ repository: name, sub: `repo:${name}` }) : getToken(name),
   )
-  const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
-  await simulateFailedExec(mirror, asJob)
   const runs = scheduleRuns(callers, days)
   for (const [done, { caller, age }] of runs.entries()) {
     if (done % 20 === 0) onProgress?.(`Running init: ${done} of ${runs.length} done`)
@@ -90,6 +86,7 @@ export async function startShowcaseMirror(
     await replayAdminActions(1 - age / Math.max(days, 1))
   }
   await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
+  const asJob = { headers: getAuthHeaders(callers[0] as CompanyCaller) }
   // This init fails without a rejected request, because the version that it needs is too new to be listed.
   await locateAsJob({ mirror, asJob }, 'hashicorp/aws', '6.22.0')
   await mirror.request((await site.publish('terraform', '1.13.5')).archive)

@@ -20,10 +20,18 @@ import { crawlPages } from './page-crawler.ts'
 describe.skipIf(findChromium() === undefined)('user journeys in a real browser', { timeout: 240_000 }, () => {
   let showcase: ShowcaseMirror
   let browser: Browser
+  let demoOverview: string
 
   beforeAll(async () => {
     ;[showcase, browser] = await Promise.all([startShowcaseMirror('small'), launchBrowser()])
     await simulateIncidents(showcase)
+    demoOverview = (await (await signInToConsole(showcase.mirror, showcase.tokens.read)).open('')).html
+    // After a failed init, exec asks the mirror why, which puts these on the wanted list.
+    for (const requirement of [
+      'hashicorp/random?version=3.9.0&platform=linux_amd64',
+      'terraform-aws-modules/vpc/aws?version=7.0.0',
+    ])
+      await showcase.mirror.request(`/v1/client/explain/registry.terraform.io/${requirement}`, showcase.asJob)
     // Keeps the provider in the catalog after its other version is purged.
     await showcase.mirror.archive('hashicorp/aws', '6.21.0', 'linux_amd64')
   }, 240_000)
@@ -119,7 +127,7 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
 
   test('the demo has only rejections that a plain init causes', async () => {
     const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
-    const codes = (await open('')).html.match(/(?<=<code>)[A-Z]+_[A-Z_]+(?=<)/g)
+    const codes = demoOverview.match(/(?<=<code>)[A-Z]+_[A-Z_]+(?=<)/g)
     expect(codes?.sort()).toEqual(['CHECKSUM_MISMATCH', 'RELEASE_CHANGED', 'SIGNATURE_INVALID', 'UPSTREAM_STATUS'])
     expect((await open('caller?name=acme/payments')).text).toMatch(/Hidden from this caller: 6\.22\.0/)
   })
@@ -170,9 +178,9 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     expect(await cached()).toBe(0)
   })
 
-  test('the demo fills every list of the console', async () => {
+  test('the demo fills every list of the console but Wanted', async () => {
     const kinds = ['provider', 'module', 'program', ...(hasPrograms('git') ? ['repository'] : [])]
-    const lists = ['usage', 'wanted', 'jobs', 'pins', 'identities', 'tokens', 'audit']
+    const lists = ['usage', 'jobs', 'pins', 'identities', 'tokens', 'audit']
     const { open } = await signInToConsole(showcase.mirror, showcase.tokens.read)
     for (const path of [...lists, ...kinds.map((kind) => `items?kind=${kind}`)])
       expect((await open(path)).html, path).toContain('<th scope="row"')
