@@ -76,6 +76,21 @@ test('a purge that keeps a pinned version has one entry, which is found by eithe
   expect(stdout).toMatch(/nothing changed\n.*\(removed: \S+ 1\.1\.0\), kept by a pin: \S+ 1\.0\.0\n$/)
 })
 
+test.each([
+  ['Purged', 'purge', true],
+  ['tried to purge', 'purge', true],
+  ['sign in', 'authenticate', true],
+  ['Updated', 'pin', true],
+  ['urged', 'purge', false],
+])(
+  'the action filter "%s" is compared with the console\'s words for %s, from the start of a word',
+  async (words, action, isFound) => {
+    const entries = await search({ action: words })
+    expect(entries.length > 0).toBe(isFound)
+    for (const entry of entries) expect(entry.action).toMatch(new RegExp(`^${action}`))
+  },
+)
+
 test('a purge that keeps more versions than fit in one entry starts with what it removed', async () => {
   const { open, read } = await createMemoryAuditLog()
   const change = new AuditedChange(await open(), 'purge')
@@ -151,7 +166,7 @@ test('the audit page links to its pager above the entries, and has Previous from
   await Promise.all(Array.from({ length: 60 }, () => requestAdmin(mirror, '/pins/many', { method: 'DELETE', token })))
   const { open } = await signInToConsole(mirror, await readAdminToken(mirror))
   const { html } = await open('audit?target=many')
-  expect(html).toMatch(/href="#pages".*<table.*id="pages"/s)
+  expect(html).toMatch(/href="#page-links".*<table.*id="page-links"/s)
   expect(html).not.toContain('>Previous<')
   const [, next = ''] = /href="([^"]*)">Next/.exec(html) ?? []
   expect((await open(`audit${next.replaceAll('&amp;', '&')}`)).html).toContain('href="?target=many">Previous<')
