@@ -31,7 +31,16 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
     return Object.fromEntries(
       value.map(({ pattern, version = '', age }) => [`${pattern} ${version}`.trim(), toTime(age)]),
     )
-  return Object.fromEntries(value.map(({ pattern, keys, constraint }) => [pattern, keys ?? constraint]))
+  if (kind === 'pattern: constraint') return toVersionsSetting(value)
+  return Object.fromEntries(value.map(({ pattern, keys }) => [pattern, keys]))
+}
+
+function toVersionsSetting(rules: readonly { pattern: string; constraint: string; reason?: string }[]): unknown {
+  const entries = [...Map.groupBy(rules, ({ pattern }) => pattern)].map(([pattern, group]) => {
+    const written = group.map(({ constraint, reason }) => (reason === undefined ? constraint : { constraint, reason }))
+    return [pattern, written.length === 1 ? written[0] : written]
+  })
+  return Object.fromEntries(entries)
 }
 
 function toTime(ms: number): string {

@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { listExcludedPatterns } from '../terraform/protocol/ban-reason.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import type { PolicyRules } from './policy-schema.ts'
 
@@ -41,7 +42,7 @@ function compareRules(wide: PolicyRules, narrow: PolicyRules): Record<Exclude<ke
     modules: coversSelection(wide.modules, narrow.modules),
     git: coversSelection(wide.git, narrow.git),
     programs: coversSelection(wide.programs, narrow.programs),
-    versions: isSubset(wide.versions, narrow.versions),
+    versions: isSubset(listConstraints(wide), listConstraints(narrow)),
     minimumAge: coversAges,
     minimumAgeFor: coversAges,
     ageFromFirstSeen: !wide.ageFromFirstSeen || narrow.ageFromFirstSeen,
@@ -50,9 +51,15 @@ function compareRules(wide: PolicyRules, narrow: PolicyRules): Record<Exclude<ke
   }
 }
 
+/** Without the reasons, which do not change what a policy allows. */
+function listConstraints({ versions }: PolicyRules): unknown[] {
+  return versions.map(({ pattern, constraint }) => ({ pattern, constraint }))
+}
+
 function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): boolean {
   if (narrow === undefined) return true
-  if (wide === undefined || !isSupersetIgnoringCase(narrow.exclude, wide.exclude)) return false
+  if (wide === undefined || !isSupersetIgnoringCase(listExcludedPatterns(narrow), listExcludedPatterns(wide)))
+    return false
   return wide.include === undefined || isSupersetIgnoringCase(wide.include, narrow.include ?? ['**'])
 }
 

@@ -4,6 +4,7 @@ import {
   intersectAddressPatterns,
   parseAddressPattern,
 } from '../terraform/protocol/address-pattern.ts'
+import { expandExclusion, listExcludedPatterns } from '../terraform/protocol/ban-reason.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
@@ -72,7 +73,9 @@ export function reportIneffectivePolicyRules(
 function listWrittenPatterns(policy: unknown, setting: SettingPath): WrittenPattern[] {
   const written = valueAt(policy, setting) ?? {}
   const isList = Array.isArray(written)
-  const entries = isList ? written.map((text): [string, unknown] => [`${text}`, undefined]) : Object.entries(written)
+  const entries = isList
+    ? written.map((text): [string, unknown] => [expandExclusion<string>(text).pattern, undefined])
+    : Object.entries(written)
   return entries.flatMap(([text, value]) => {
     const [address = '', version] = text.split(/ +v?/)
     const kind = setting[0] === 'modules' ? 'module' : 'provider'
@@ -101,7 +104,7 @@ function reviewRegistryHosts(
 }
 
 function reviewGitHosts({ git }: PolicyRules, config: Config, report: ReportAccessMistake): void {
-  const { include = [], exclude = [] } = git ?? {}
+  const [include, exclude] = [git?.include ?? [], listExcludedPatterns(git)]
   const servesGit = Object.keys(config.git).length > 0
   for (const pattern of [...include, ...exclude]) {
     const [host = ''] = pattern.split('/')
@@ -129,12 +132,14 @@ function reviewHostless(
       (other) =>
         isGlobSuperset(other.pattern, withHost(pattern, OPENTOFU)) &&
         other.version === version &&
-        (isSigners || other.value === value || other.pattern === withHost(pattern, OPENTOFU)),
+        (isSigners || isSameRule(other.value, value) || other.pattern === withHost(pattern, OPENTOFU)),
     )
   const lacking = patterns.filter((each) => each.isHostless && !coversOpenTofu(each))
   if (lacking[0] === undefined) return
   const lines = lacking.map(({ text, value }) =>
-    value === undefined ? `"${OPENTOFU}/${text}"` : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : `"${value}"`}`,
+    value === undefined
+      ? `"${OPENTOFU}/${text}"`
+      : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : formatValue(value)}`,
   )
   const effect =
     setting[1] === 'include'
@@ -146,6 +151,16 @@ function reviewHostless(
     `a pattern without a host means ${TERRAFORM}, so ${effect}; add \`${lines.join(', ')}\`${key}, or name the host if you mean only that registry, as in "${TERRAFORM}/${lacking[0].text}"`,
     lacking.some(({ pattern }) => wouldRestrictAt(OPENTOFU, rules, setting, pattern)),
   )
+}
+
+/** Ignores the reasons of version rules. */
+function isSameRule(a: unknown, b: unknown): boolean {
+  const listValues = (value: unknown) => [value].flat().map((each) => valueAt(each, ['constraint']) ?? each)
+  return isDeepStrictEqual(listValues(a), listValues(b))
+}
+
+function formatValue(value: unknown): string {
+  return JSON.stringify(typeof value === 'object' ? value : String(value))
 }
 
 /** True if the policy might allow less if the pattern in this setting had another host. */

@@ -22,6 +22,6 @@ export function redactConfig(config: Config): unknown {
   )
 }
 
-function describeVersionRule({ pattern, constraint }: { pattern: string; constraint: VersionConstraint }): unknown {
-  return { pattern, constraint: formatVersionConstraint(constraint) }
+function describeVersionRule(rule: { constraint: VersionConstraint }): unknown {
+  return { ...rule, constraint: formatVersionConstraint(rule.constraint) }
 }

@@ -17,7 +17,7 @@ import {
   ensureInstallDirectory,
   findSearchPathProblem,
 } from '../install/install-directory.ts'
-import { notifyMirrorOfMissingProgram } from '../install/notify-missing-program.ts'
+import { assertNoBanWithReason, notifyMirrorOfMissingProgram } from '../install/notify-missing-program.ts'
 import { LocalProgramArchiveCache } from '../install/program-cache.ts'
 import { type ProgramToInstall, resolveProgramsToInstall } from '../install/requested-programs.ts'
 import { findSignedProgramArchive } from '../install/signed-release.ts'
@@ -73,7 +73,7 @@ async function install(command: Command, args: readonly string[], options: Optio
   for (const { program } of requested)
     assertInstallTargetReplaceable(join(directory, executableName(program.name, platform)))
   using mirror = await retry(() => connectToMirrorForCommand(command))
-  assertServed(requested, mirror)
+  await assertServed(requested, mirror)
   const { connection } = mirror
   await using cache = await LocalProgramArchiveCache.open()
   // All are verified before the first one is installed.
@@ -137,12 +137,13 @@ function addOutageAdvice(error: unknown, requested: ProgramToInstall): void {
     error.message += `\n"${requested.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }
 
-function assertServed(
+async function assertServed(
   requested: readonly ProgramToInstall[],
-  { profile, name }: ConnectedMirror & { name: string },
-): void {
+  { profile, name, connection }: ConnectedMirror & { name: string },
+): Promise<void> {
   const missing = requested.find(({ program }) => !profile.programs?.includes(program.name))
   if (missing === undefined) return
+  await assertNoBanWithReason(missing, connection)
   const remedy = `if you have a token or a login for it, check ${TOKEN_ENV_VARIABLE} or run "terramirror login". Otherwise its operator must add "programs: {}" to the configuration, or allow the program in the policy`
   throw new CommandError(`${name} does not serve ${missing.program.name} to you; ${remedy}`)
 }

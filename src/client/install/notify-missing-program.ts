@@ -1,5 +1,6 @@
 import { hasErrorCode } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
+import { hasBanNotice } from '../../terraform/protocol/ban-reason.ts'
 import { EXPLAIN_MISSING_VERSION_PATH } from '../../terraform/protocol/missing-version.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
@@ -11,7 +12,8 @@ const LIMIT_MS = 5_000
 
 /**
  * Adds the range and the platform to the mirror's wanted list, if an error of `findSignedProgramArchive` means that the
- * mirror lacks a program. The mirror cannot infer them from the requests. Never rejects.
+ * mirror lacks a program. The mirror cannot infer them from the requests.
+ * @throws MirrorError `UPSTREAM_STATUS`, only if it gives the reason of a ban
  */
 export async function notifyMirrorOfMissingProgram(
   error: unknown,
@@ -20,8 +22,18 @@ export async function notifyMirrorOfMissingProgram(
 ): Promise<void> {
   const isNotCached = hasErrorCode(error, 'UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
   if (!isNotCached && !(error instanceof CommandError)) return
+  await assertNoBanWithReason(requested, connection)
+}
+
+/**
+ * Queries the mirror about a program that it does not offer.
+ * @throws MirrorError `UPSTREAM_STATUS`, only if it gives the reason of a ban
+ */
+export async function assertNoBanWithReason(requested: ProgramToInstall, connection: MirrorConnection): Promise<void> {
   const version = formatVersionConstraint(requested.constraint)
   const query = new URLSearchParams({ version, platform: CURRENT_PLATFORM })
   const path = `${EXPLAIN_MISSING_VERSION_PATH}${formatProviderAddress(requested.program.address)}?${query}`
-  await connection.fetch(path, undefined, LIMIT_MS).catch(() => undefined)
+  await connection.fetch(path, undefined, LIMIT_MS).catch((error: unknown) => {
+    if (hasErrorCode(error, 'UPSTREAM_STATUS') && hasBanNotice(error.message)) throw error
+  })
 }

@@ -8,6 +8,7 @@ import {
   type PolicyIncludeExcludePatterns,
 } from '../../server/policy/policy.ts'
 import { isOriginVisibleUnderPolicies } from '../../server/policy/visible-origin.ts'
+import { listExcludedPatterns } from '../../terraform/protocol/ban-reason.ts'
 import { matchConfiguredOrigin } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
@@ -96,7 +97,7 @@ function describeKind(policies: readonly Policy[], kind: Kind): string {
   const selections = policies.map((policy): PolicyIncludeExcludePatterns<string> | undefined => policy[kind]).reverse()
   if (selections.includes(undefined)) return `no ${noun}`
   const included = selections.flatMap((each) => each?.include?.join(', ') ?? []).join(' that are also in ')
-  const excluded = selections.flatMap((each) => each?.exclude ?? []).join(', ')
+  const excluded = selections.flatMap((each) => listExcludedPatterns(each)).join(', ')
   return `${included ? `the ${noun} ${included}` : `all ${noun}`}${excluded && ` except ${excluded}`}`
 }
 

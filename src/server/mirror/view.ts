@@ -1,4 +1,5 @@
 import { hasErrorCode, MirrorError } from '../../base/errors.ts'
+import { formatBanNotice } from '../../terraform/protocol/ban-reason.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
   formatItemAddress,
@@ -10,8 +11,10 @@ import { findMirroredProgramByAddress, type MirroredProgram } from '../../terraf
 import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
-import { formatPolicyViolation, type PolicyViolation } from '../policy/policy.ts'
+import { type DisclosedBan, findDisclosedBan } from '../policy/disclosed-bans.ts'
+import { formatPolicyViolation, isViolationEnforced, type PolicyViolation } from '../policy/policy.ts'
 import type { RequestContext, ValueWithCacheOutcome } from './request-context.ts'
+import { HiddenByPolicy } from './visibility/not-found-errors.ts'
 
 /** What a caller may see. It is the first argument of every client use case, and is checked only on entry. */
 export interface CallerAccessView {
@@ -30,11 +33,14 @@ export interface CallerAccessView {
 export interface FilterableVersionList<Document> {
   readonly get: () => Promise<ValueWithCacheOutcome<Document>>
   readonly getVersions: (document: Document) => readonly Version[]
-  /** `notices` tell users when versions that are too new will appear. */
+  /** `notices` tell users when versions that are too new will appear, and give the reasons of bans. */
   readonly filter: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
 }
 
-/** Applies the policies of a view. A hidden item fails with the same error as an item that does not exist. */
+/**
+ * Applies the policies of a view. A hidden item fails with the same error as an item that does not exist, unless its
+ * ban has a reason.
+ */
 export interface CallerPolicyFilter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
@@ -58,6 +64,8 @@ export interface CallerPolicyFilter {
   allowsAddress(item: ItemAddress): boolean
   /** True if a ban covers the address, or the version if one is given. Needs no stored data, and reports nothing. */
   isBanned(item: ItemSelector): boolean
+  /** Like `isBanned`, but finds a ban whose reason the caller may read. */
+  findDisclosedBan(item: ItemSelector): DisclosedBan | undefined
   /** The part of a constraint that the name and version rules allow, or undefined if none. Reports nothing. */
   narrowConstraint(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
   /** The policy violations of each version, based on cached data. Contacts no origin and reports nothing. */
@@ -90,16 +98,31 @@ export function assertItemOriginServed(view: CallerAccessView, item: ItemAddress
 }
 
 /**
- * A hidden repository fails like one that is not configured.
+ * A hidden repository fails like one that is not configured, unless its ban has a reason.
  * @throws MirrorError `ORIGIN_NOT_ALLOWED`; `ITEM_BANNED` with `revealsBans`
  */
 export function assertRepositoryVisible(view: CallerAccessView, address: RepositoryAddress): void {
   const { filter, revealsBans } = view
   if (filter === undefined || filter.allowsRepository(address)) return
-  const ban = revealsBans ? filter.evaluateRepository(address).find(({ isBan }) => isBan) : undefined
-  if (ban === undefined) throw repositoryNotServedError(address)
+  const violations = filter.evaluateRepository(address)
+  const ban = revealsBans ? violations.find(({ isBan }) => isBan) : undefined
+  if (ban === undefined) throw hiddenRepositoryError(address, violations)
   const item = formatRepositoryAddress(address)
-  throw new MirrorError('ITEM_BANNED', `${item} is banned by ${formatPolicyViolation(ban)}`, { item })
+  throw new MirrorError(
+    'ITEM_BANNED',
+    `${item} is banned by ${formatPolicyViolation(ban)}`,
+    { item },
+    new HiddenByPolicy(ban),
+  )
+}
+
+/** The error for a repository that these violations hide. Its cause names the rule for operators. */
+export function hiddenRepositoryError(address: RepositoryAddress, violations: readonly PolicyViolation[]): MirrorError {
+  const { code, message, fields } = repositoryNotServedError(address)
+  const ban = findDisclosedBan(violations)
+  const violation = violations.find(isViolationEnforced)
+  const text = ban === undefined ? message : formatBanNotice(`${address.host}/${address.path}`, ban.banReason)
+  return new MirrorError(code, text, fields, violation && new HiddenByPolicy(violation))
 }
 
 /** The error for a repository that is not configured, or hidden. */

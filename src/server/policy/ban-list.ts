@@ -1,6 +1,12 @@
 import { z } from 'zod'
 import { parseOrUndefined } from '../../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../../terraform/protocol/address-pattern.ts'
+import {
+  expandExclusion,
+  listExcludedPatterns,
+  MAX_BAN_REASON_LENGTH,
+  normalizeBanReason,
+} from '../../terraform/protocol/ban-reason.ts'
 import { findMirroredProgramByAddress } from '../../terraform/protocol/programs.ts'
 import {
   formatVersionConstraint,
@@ -18,6 +24,17 @@ const addressPatternSchema = z.custom<AddressPattern>(
 const constraintSchema = z.string().refine((text) => parseOrUndefined(() => parseConstraint(text)) !== undefined)
 const repositoryPatternSchema = z.string().regex(/^\P{C}+$/u)
 
+const EXCLUDE_LISTS = ['providers', 'modules', 'git', 'programs'] as const
+
+/** `rule` is `versions`, or the key of an `exclude` list. */
+const BanReason = z.object({
+  rule: z.string(),
+  pattern: z.string(),
+  constraint: z.string().optional(),
+  reason: z.string(),
+})
+type BanReason = z.infer<typeof BanReason>
+
 /**
  * The bans of one mirror or fleet at one time: `versions` and the `exclude` lists of its enforced global policy. Keys
  * of a later release are kept, so that the list is passed on unchanged.
@@ -33,23 +50,36 @@ export const BanList = z.looseObject({
     git: z.array(repositoryPatternSchema),
     programs: z.array(addressPatternSchema),
   }),
+  /**
+   * A list of `BanReason`. It is beside the rules, because 2.0.0 drops unknown keys inside them. It is checked only
+   * when it is read, because an unreadable reason must not stop a ban.
+   */
+  reasons: z.unknown().optional(),
 })
 export type BanList = z.infer<typeof BanList>
 
-export type BanRules = Pick<BanList, 'versions' | 'exclude'>
+export type BanRules = Pick<BanList, 'versions' | 'exclude' | 'reasons'>
 
 /** Empty if there is no policy, or if it only reports. */
 export function extractBanRules(configured: Omit<Policy, 'name'> | undefined): BanRules {
   const policy = configured?.enforce ? configured : undefined
   const { versions = [], providers, modules, git, programs } = policy ?? {}
+  const written = versions.map((rule) => ({ ...rule, constraint: formatVersionConstraint(rule.constraint) }))
+  const reasons = [
+    ...written.map((entry) => ({ rule: 'versions', ...entry })),
+    ...EXCLUDE_LISTS.flatMap((rule) =>
+      (policy?.[rule]?.exclude ?? []).map((entry) => ({ rule, ...expandExclusion<string>(entry) })),
+    ),
+  ].filter(({ reason }) => reason !== undefined)
   return {
-    versions: versions.map(({ pattern, constraint }) => ({ pattern, constraint: formatVersionConstraint(constraint) })),
+    versions: written.map(({ pattern, constraint }) => ({ pattern, constraint })),
     exclude: {
-      providers: [...(providers?.exclude ?? [])],
-      modules: [...(modules?.exclude ?? [])],
-      git: [...(git?.exclude ?? [])],
-      programs: [...(programs?.exclude ?? [])],
+      providers: listExcludedPatterns(providers),
+      modules: listExcludedPatterns(modules),
+      git: listExcludedPatterns(git),
+      programs: listExcludedPatterns(programs),
     },
+    ...(reasons.length > 0 && { reasons }),
   }
 }
 
@@ -58,15 +88,30 @@ export function hasBans({ versions, exclude }: BanRules): boolean {
 }
 
 /** The policy that hides what the list bans, and nothing else. */
-export function toBanPolicy({ mirror, exportedAt, versions, exclude }: BanList): Policy {
+export function toBanPolicy(list: BanList): Policy {
+  const { mirror, exportedAt, versions, exclude } = list
+  const keyOf = ({ rule, pattern, constraint }: Omit<BanReason, 'reason'>) =>
+    JSON.stringify([rule, pattern, constraint])
+  const reasons = Map.groupBy(readReasons(list), keyOf)
+  // Each reason is used once, so that a repeated rule without a reason stays without one.
+  const takeReason = (entry: Omit<BanReason, 'reason'>) => reasons.get(keyOf(entry))?.shift()?.reason
+  const select = <Pattern extends string>(rule: string, patterns: readonly Pattern[]) => ({
+    exclude: patterns.map((pattern) => {
+      const reason = takeReason({ rule, pattern })
+      return reason === undefined ? pattern : { pattern, reason }
+    }),
+  })
   return {
     name: 'importedBans',
     importedFrom: { mirror, exportedAt },
-    providers: { exclude: exclude.providers },
-    modules: { exclude: exclude.modules },
-    git: { exclude: exclude.git },
-    programs: { exclude: exclude.programs },
-    versions: versions.map(({ pattern, constraint }) => ({ pattern, constraint: parseConstraint(constraint) })),
+    providers: select('providers', exclude.providers),
+    modules: select('modules', exclude.modules),
+    git: select('git', exclude.git),
+    programs: select('programs', exclude.programs),
+    versions: versions.map(({ pattern, constraint }) => {
+      const reason = takeReason({ rule: 'versions', pattern, constraint })
+      return { pattern, constraint: parseConstraint(constraint), ...(reason && { reason }) }
+    }),
     minimumAge: 0,
     minimumAgeFor: [],
     preReleases: true,
@@ -97,7 +142,25 @@ export function describeBanRules({ versions, exclude: { git, ...addresses } }: B
   return phrases
 }
 
-function formatPattern(pattern: AddressPattern): string {
+/** The quoted reasons of each pattern, under the keys of `describeBanRules`. */
+export function describeBanReasons(rules: BanRules): Map<string, string> {
+  const byKey = Map.groupBy(readReasons(rules), ({ rule, pattern }) => {
+    if (rule === 'versions') return pattern
+    return `exclude ${rule === 'git' ? `git::${pattern}` : formatPattern(pattern)}`
+  })
+  return new Map(Array.from(byKey, ([key, group]) => [key, group.map(({ reason }) => `"${reason}"`).join(' and ')]))
+}
+
+/** Another mirror has written them, so the limits of the configuration are applied again. */
+function readReasons({ reasons }: BanRules): BanReason[] {
+  return (Array.isArray(reasons) ? reasons : []).flatMap((each) => {
+    const entry = BanReason.safeParse(each).data
+    const reason = normalizeBanReason(entry?.reason.slice(0, MAX_BAN_REASON_LENGTH) ?? '')
+    return entry === undefined || reason === '' ? [] : { ...entry, reason }
+  })
+}
+
+function formatPattern(pattern: string): string {
   return findMirroredProgramByAddress(pattern)?.name ?? pattern
 }
 

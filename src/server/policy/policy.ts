@@ -1,5 +1,6 @@
 import { listFirst } from '../../base/list-first.ts'
 import { type AddressPattern, matchesAddressPattern } from '../../terraform/protocol/address-pattern.ts'
+import { type Exclusion, expandExclusion, listExcludedPatterns } from '../../terraform/protocol/ban-reason.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
 import { findMirroredProgramByAddress } from '../../terraform/protocol/programs.ts'
@@ -17,7 +18,14 @@ const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'provide
 /** Allows everything in `include` (by default everything), except for matches of `exclude`. */
 export interface PolicyIncludeExcludePatterns<Pattern> {
   readonly include?: readonly Pattern[]
-  readonly exclude: readonly Pattern[]
+  readonly exclude: readonly Exclusion<Pattern>[]
+}
+
+/** An entry of `versions`. */
+export interface VersionPolicyRule {
+  readonly pattern: AddressPattern
+  readonly constraint: VersionConstraint
+  readonly reason?: string
 }
 
 /** A minimum age in milliseconds that replaces the policy's own for some items, or for one version of them. */
@@ -39,7 +47,7 @@ export interface Policy {
   readonly programs?: PolicyIncludeExcludePatterns<AddressPattern>
   /** Patterns are `HOST/PATH` in lowercase. */
   readonly git?: PolicyIncludeExcludePatterns<string>
-  readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
+  readonly versions: readonly VersionPolicyRule[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
   readonly minimumAgeFor: readonly PerAddressMinimumAgeRule[]
@@ -66,6 +74,8 @@ export interface PolicyViolation {
   readonly isBan: boolean
   /** For operators: it may name patterns and keys that callers must not learn. */
   readonly reason: string
+  /** The operator's text for callers. Missing if this policy also hides the address without one. */
+  readonly banReason?: string
   /** When the violation expires, in milliseconds since 1970. */
   readonly until?: number
 }
@@ -108,8 +118,12 @@ function findSelectionViolations<Pattern extends string>(
 ): PolicyViolation[] {
   const reason = findPolicyExclusionReason(selection, matches)
   if (reason === undefined) return []
-  const isExcluded = selection?.exclude.some(matches) === true
-  return [{ ...createViolation(policy, rule, reason), isBan: policy.enforce && isExcluded }]
+  const exclusions = (selection?.exclude ?? []).map(expandExclusion).filter(({ pattern }) => matches(pattern))
+  const { banReason, ...violation } = createViolation(policy, rule, reason, exclusions[0]?.reason)
+  const isDisclosed = exclusions.every((each) => each.reason) && (selection?.include?.some(matches) ?? true)
+  return [
+    { ...violation, isBan: policy.enforce && exclusions.length > 0, ...(isDisclosed && banReason && { banReason }) },
+  ]
 }
 
 /** Matches every rule against a full address. Call it once for all versions, because a policy can have many rules. */
@@ -136,9 +150,10 @@ export function findVersionPolicyViolations(
   const found: PolicyViolation[] = []
   if (!policy.preReleases && isPrerelease(version))
     found.push(createViolation(policy, 'preReleases', 'it is a pre-release'))
-  for (const { constraint } of policy.versions) {
-    if (satisfiesConstraint(version, constraint)) continue
-    found.push(createViolation(policy, 'versions', `it does not satisfy "${formatVersionConstraint(constraint)}"`))
+  for (const rule of policy.versions) {
+    if (satisfiesConstraint(version, rule.constraint)) continue
+    const reason = `it does not satisfy "${formatVersionConstraint(rule.constraint)}"`
+    found.push(createViolation(policy, 'versions', reason, findReasonForVersion(rule, version)))
   }
   for (const { keys } of policy.signers) {
     const others = signers.filter(
@@ -158,6 +173,13 @@ export function findVersionPolicyViolations(
     })
   }
   return found
+}
+
+/** Any constraint hides pre-releases as a side effect. The reason for `!= 5.90.0` says nothing about 6.0.0-beta1. */
+function findReasonForVersion({ constraint, reason }: VersionPolicyRule, version: Version): string | undefined {
+  if (reason === undefined || !isPrerelease(version)) return reason
+  const isNamed = formatVersionConstraint(constraint).split(/[ ,]+/).includes(version)
+  return isNamed || !satisfiesConstraint(version.replace(/-.*/, '') as Version, constraint) ? reason : undefined
 }
 
 /** Checks a version whose only date comes from an invalid signature. */
@@ -190,7 +212,7 @@ export function findPolicyExclusionReason<Pattern extends string>(
   matches: (pattern: Pattern) => boolean,
 ): string | undefined {
   if (selection === undefined) return 'the policy does not have this section'
-  const excluded = selection.exclude.find(matches)
+  const excluded = listExcludedPatterns(selection).find(matches)
   if (excluded !== undefined) return `it is excluded by "${excluded}"`
   const { include } = selection
   if (include === undefined || include.some(matches)) return undefined
@@ -206,7 +228,17 @@ function createViolation(
   { name, enforce, importedFrom }: Pick<Policy, 'name' | 'enforce' | 'importedFrom'>,
   rule: PolicyViolation['rule'],
   reason: string,
+  banReason?: string,
 ): PolicyViolation {
   const source = importedFrom ? ` (from mirror ${importedFrom.mirror}, exported at ${importedFrom.exportedAt})` : ''
-  return { policy: name, rule, enforced: enforce, isBan: enforce && rule === 'versions', reason: reason + source }
+  const violation = {
+    policy: name,
+    rule,
+    enforced: enforce,
+    isBan: enforce && rule === 'versions',
+    reason: reason + source,
+  }
+  return banReason === undefined
+    ? violation
+    : { ...violation, reason: `${violation.reason}; reason: ${banReason}`, banReason }
 }

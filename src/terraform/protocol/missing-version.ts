@@ -14,6 +14,9 @@ export const EXPLAIN_MISSING_GIT_REF_PATH = 'v1/client/explain-ref'
 /** Part of the message with the subcode of this name. Mirrors and commands of version 1.6 know only these words. */
 export const BANNED_BY_POLICY = 'is banned by the policy of this mirror'
 
+/** In that message, it precedes the versions that the caller can use instead. */
+export const MIRROR_OFFERS = ' The mirror offers '
+
 const NEIGHBORS = 2
 
 /** Names the versions that are closest to a constraint that none of them satisfies. `versions` are ascending. */

@@ -96,3 +96,30 @@ test.each([
   expect(BanList.safeParse(valid).success).toBe(true)
   expect(BanList.safeParse({ ...valid, ...change }).success).toBe(false)
 })
+
+test('reasons are beside the rules, where 2.0.0 ignores them and passes them on', () => {
+  const write = (more: object) =>
+    extractBanRules(
+      policyRulesSchema().parse({
+        versions: { 'acme/net': { constraint: '!= 1.0.0', ...more } },
+        programs: { exclude: [{ pattern: 'tofu', ...more }] },
+      }),
+    )
+  const { reasons, ...rules } = write({ reason: 'Broken' })
+  expect(rules).toStrictEqual(write({}))
+  expect(toBanPolicy({ ...STAMP, ...rules, reasons })).toMatchObject({
+    versions: [{ reason: 'Broken' }],
+    programs: { exclude: [{ reason: 'Broken' }] },
+  })
+})
+
+test('an imported reason is made safe to print, and an unreadable one leaves its ban in effect', () => {
+  const pattern = 'git.example/acme/*'
+  const rules = extractBanRules(policyRulesSchema().parse({ git: { exclude: [pattern] } }))
+  const read = (reasons: unknown) => toBanPolicy(BanList.parse({ ...STAMP, ...rules, reasons })).git?.exclude
+  expect(read([{ rule: 'git', pattern, reason: `a\n\u001bb${'c'.repeat(500)}` }])).toEqual([
+    { pattern, reason: `a b${'c'.repeat(196)}` },
+  ])
+  for (const reasons of ['text', [null], [{ rule: 'git', pattern, reason: 5 }]])
+    expect(read(reasons)).toEqual([pattern])
+})

@@ -8,6 +8,7 @@ import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
+import { isDisclosedBanError } from '../../mirror/visibility/not-found-errors.ts'
 import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { GitRequestBodyReader } from '../requests/git-request-body.ts'
@@ -166,7 +167,10 @@ function errorPacket(text: string): Response {
 function challengeIfAnonymous(error: Error, { auth, caller }: RequestLogContext): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !hasErrorCode(error, 'ORIGIN_NOT_ALLOWED')) return error
-  return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
+  const message = isDisclosedBanError(error)
+    ? error.message
+    : 'this mirror does not serve that repository without a valid token'
+  return new MirrorError('CREDENTIALS_MISSING', message, {}, error.cause)
 }
 
 let lastTick: Promise<void> = Promise.resolve()

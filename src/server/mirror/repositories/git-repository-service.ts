@@ -14,7 +14,12 @@ import {
 } from '../../../terraform/protocol/upload-pack-request.ts'
 import type { UploadPackRequest } from '../../upstream/git-repository-store.ts'
 import type { CacheOutcome } from '../request-context.ts'
-import { assertRepositoryVisible, type CallerAccessView, repositoryNotServedError } from '../view.ts'
+import {
+  assertRepositoryVisible,
+  type CallerAccessView,
+  hiddenRepositoryError,
+  repositoryNotServedError,
+} from '../view.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
 /** How long an origin's refs stay fresh. It is short, because a clone does not reveal which ref it needs. */
@@ -112,7 +117,8 @@ export class GitRepositoryService {
 
   async #assertNewNameVisible({ filter }: CallerAccessView, address: RepositoryAddress): Promise<void> {
     const renamedTo = filter && (await this.#parts.renames.read(address))
-    if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServedError(address)
+    if (renamedTo && !filter.allowsRepository(renamedTo))
+      throw hiddenRepositoryError(address, filter.evaluateRepository(renamedTo))
   }
 
   /** Also true between retries, and while an update that clients no longer wait for is still running. */

@@ -1,5 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
+import { formatBanNotice, hasBanNotice } from '../../../terraform/protocol/ban-reason.ts'
 import { formatItemAddress, formatItemName, type ItemSelector } from '../../../terraform/protocol/item-address.ts'
+import type { DisclosedBan } from '../../policy/disclosed-bans.ts'
 import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
 import { type AllowedUpstreamSources, notCachedError } from '../upstreams.ts'
 
@@ -32,6 +34,22 @@ export function hiddenOrMissingError(
   if (sources.isSealed(item.address.hostname)) return Object.assign(notCachedError(formatItemName(item)), { cause })
   const message = `${formatAddressAndVersion(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator this message`
   return addressOrVersionNotFoundError(item, message, cause)
+}
+
+/** Gives the reason of a ban. The code is the same as without a reason. `name` is what the ban covers. */
+export function disclosedBanError(
+  item: ItemSelector,
+  ban: DisclosedBan,
+  parts: { sources: AllowedUpstreamSources },
+  name = formatAddressAndVersion(item),
+): MirrorError {
+  const { code, fields, cause } = hiddenOrMissingError(item, new HiddenByPolicy(ban), parts)
+  return new MirrorError(code, formatBanNotice(name, ban.banReason), fields, cause)
+}
+
+/** True for an error of this mirror that gives the reason of a ban. */
+export function isDisclosedBanError(error: unknown): error is MirrorError & { cause: HiddenByPolicy } {
+  return error instanceof MirrorError && error.cause instanceof HiddenByPolicy && hasBanNotice(error.message)
 }
 
 /** The error with the code that fits an item. */

@@ -1,5 +1,11 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFoundAtOriginError, isVerificationError } from '../../../base/errors.ts'
+import {
+  isMirrorError,
+  isNotFoundAtOriginError,
+  isRejectedByParent,
+  isVerificationError,
+} from '../../../base/errors.ts'
+import { hasBanNotice } from '../../../terraform/protocol/ban-reason.ts'
 import {
   formatItemAddress,
   type ItemAddress,
@@ -17,6 +23,12 @@ import {
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import {
+  type DisclosedBan,
+  findDisclosedBan,
+  findDisclosedBanOfRequest,
+  listBanNotices,
+} from '../../policy/disclosed-bans.ts'
+import {
   type AddressPolicy,
   findAddressPolicyViolations,
   findRepositoryPolicyViolations,
@@ -28,6 +40,7 @@ import {
   type PolicyViolation,
   selectPolicyRules,
   type VersionDateAndSigners,
+  type VersionPolicyRule,
 } from '../../policy/policy.ts'
 import type { RequestContext, ValueWithCacheOutcome } from '../request-context.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
@@ -36,6 +49,7 @@ import { describeHiddenVersions } from './hidden-versions.ts'
 import { checkPolicyOnLikelyVersions } from './likely-versions.ts'
 import {
   addressOrVersionNotFoundError,
+  disclosedBanError,
   formatAddressAndVersion,
   formatTooNewNotice,
   HiddenByPolicy,
@@ -101,7 +115,8 @@ export class PolicyFilter implements CallerPolicyFilter {
         violation && new HiddenByPolicy(violation),
       )
     }
-    if (visible.length === 0) this.#enforce(item, [...violationsByVersion.values()].at(-1) ?? [])
+    if (visible.length === 0) this.#rejectEmptyList(item, violationsByVersion)
+    notices.push(...listBanNotices(formatItemAddress(item), violationsByVersion))
     const value = listing.filter(result.value, new Set(visible), notices)
     const filtered = { ...result, value, hidden: describeHiddenVersions(violationsByVersion) }
     if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return filtered
@@ -162,9 +177,17 @@ export class PolicyFilter implements CallerPolicyFilter {
   }
 
   isBanned(item: ItemSelector): boolean {
-    const { version } = item
-    const ofVersion = version === undefined ? [] : this.#evaluate(this.#selectRules(item), { version })
-    return [...this.evaluateAddress(item), ...ofVersion].some(({ isBan }) => isBan)
+    return this.#evaluateName(item).some(({ isBan }) => isBan)
+  }
+
+  findDisclosedBan(item: ItemSelector): DisclosedBan | undefined {
+    return findDisclosedBanOfRequest(this.#evaluateName(item))
+  }
+
+  /** The enforced entries of `versions` that have a reason. Empty if the address is hidden. */
+  listDisclosedVersionRules(item: ItemAddress): VersionPolicyRule[] {
+    const policies = this.allowsAddress(item) ? this.#selectRules(item).filter(isPolicyEnforced) : []
+    return policies.flatMap(({ versions }) => versions.filter(({ reason }) => reason !== undefined))
   }
 
   narrowConstraint(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
@@ -215,6 +238,12 @@ export class PolicyFilter implements CallerPolicyFilter {
    */
   listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
     return this.#listUndated(this.#selectRules(item), item, versions)
+  }
+
+  #evaluateName(item: ItemSelector): PolicyViolation[] {
+    const { version } = item
+    const ofVersion = version === undefined ? [] : this.#evaluate(this.#selectRules(item), { version })
+    return [...this.evaluateAddress(item), ...ofVersion]
   }
 
   #selectRules(item: ItemAddress): AddressPolicy[] {
@@ -274,10 +303,25 @@ export class PolicyFilter implements CallerPolicyFilter {
     })
   }
 
+  /** A reason shows that the address exists, so it is given only for a version that nothing else hides. */
+  #rejectEmptyList(item: ItemAddress, violationsByVersion: ReadonlyMap<Version, readonly PolicyViolation[]>): void {
+    const all = [...violationsByVersion]
+    const [version, violations = []] = all.findLast(([, each]) => findDisclosedBan(each)) ?? all.at(-1) ?? []
+    const violation = violations.find(isViolationEnforced)
+    if (version === undefined || violation === undefined) return
+    this.#parts.report.requested(formatAddressAndVersion(item), violations)
+    const ban = findDisclosedBan(violations)
+    if (ban !== undefined)
+      throw disclosedBanError(item, ban, this.#parts, formatAddressAndVersion({ ...item, version }))
+    throw hiddenOrMissingError(item, new HiddenByPolicy(violation), this.#parts)
+  }
+
   #enforce(item: ItemSelector, violations: readonly PolicyViolation[]): void {
     const violation = violations.find(isViolationEnforced)
     if (violation === undefined) return
     this.#parts.report.requested(formatAddressAndVersion(item), violations)
+    const ban = findDisclosedBanOfRequest(violations)
+    if (ban !== undefined) throw disclosedBanError(item, ban, this.#parts)
     const [cause, until] = [new HiddenByPolicy(violation), findExpiry(violations)]
     // Installers show only this error. For providers and modules, `exec` requests an explanation.
     if (Number.isFinite(until) && findMirroredProgramByAddress(formatItemAddress(item)))
@@ -291,6 +335,7 @@ export class PolicyFilter implements CallerPolicyFilter {
       return await work
     } catch (error) {
       if (!this.isEnforced || !isMirrorError(error) || error.code === 'PLATFORM_NOT_FOUND') throw error
+      if (isRejectedByParent(error) && hasBanNotice(error.message)) throw error
       throw error.code === 'NOT_CACHED' || isNotFoundAtOriginError(error)
         ? hiddenOrMissingError(item, error, this.#parts)
         : error

@@ -1,5 +1,11 @@
 import { listFirst } from '../../../base/list-first.ts'
-import { type BanList, describeBanRules, hasBans, selectNewestBanLists } from '../../policy/ban-list.ts'
+import {
+  type BanList,
+  describeBanReasons,
+  describeBanRules,
+  hasBans,
+  selectNewestBanLists,
+} from '../../policy/ban-list.ts'
 
 const MAX_CHANGES = 100
 const MAX_NAMED = 5
@@ -53,11 +59,16 @@ export function describeUnappliedBans(imported: readonly BanList[]): BanReport {
 function compare(list: BanList, previous: BanList | undefined): string[] {
   const before = previous === undefined ? new Map<string, string>() : describeBanRules(previous)
   const after = describeBanRules(list)
+  const [reasonsBefore, reasons] = [previous && describeBanReasons(previous), describeBanReasons(list)]
   const differences: string[] = []
   for (const [key, rule] of after) {
     const earlier = before.get(key)
-    if (earlier === undefined) differences.push(`added a ban: ${rule}`)
-    else if (earlier !== rule) differences.push(`changed a ban: ${rule} (before: ${earlier})`)
+    const reason = reasons.get(key)
+    const why = reason === undefined ? '' : `; reason: ${reason}`
+    if (earlier === undefined) differences.push(`added a ban: ${rule}${why}`)
+    else if (earlier !== rule) differences.push(`changed a ban: ${rule} (before: ${earlier})${why}`)
+    else if (reason !== reasonsBefore?.get(key))
+      differences.push(`${reason === undefined ? 'removed' : 'changed'} the reason of a ban: ${rule}${why}`)
   }
   for (const [key, rule] of before) if (!after.has(key)) differences.push(`lifted a ban: ${rule}`)
   return differences.map((difference) => `mirror ${list.mirror} ${difference}`)

@@ -11,7 +11,7 @@ const STAMP_KEY = ['last-export']
 /** The lists share a record with a list of omitted items, and every release rejects a record of more than 4 MB. */
 const MAX_BYTES = 1_000_000
 const TOO_LARGE =
-  'nothing was exported, because the bans take more than 1 MB. Combine the entries of "policy" into patterns. If most were imported, stop the mirror, delete records/bans in its data directory, and import the newest exports again'
+  'nothing was exported, because the bans take more than 1 MB. Combine the entries of "policy" into patterns, or shorten their reasons. If most were imported, stop the mirror, delete records/bans in its data directory, and import the newest exports again'
 
 /** The ID of a mirror or fleet, and the time of its last export. */
 export const ExportStamp = BanList.pick({ mirror: true, exportedAt: true })

@@ -1,7 +1,10 @@
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { hasBanNotice } from '../../../terraform/protocol/ban-reason.ts'
 import { formatItemAddress, type ItemAddress } from '../../../terraform/protocol/item-address.ts'
 import {
   EXPLAIN_MISSING_GIT_REF_PATH,
   EXPLAIN_MISSING_VERSION_PATH,
+  MIRROR_OFFERS,
 } from '../../../terraform/protocol/missing-version.ts'
 import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { assertItemOriginServed, type CallerAccessView } from '../../mirror/view.ts'
@@ -58,5 +61,9 @@ async function queryParent(
   await parent.assertHas(path + query, { signal, hops, isProbe }).catch((error: unknown) => {
     // The parent's message would distinguish what is missing from what the sidecar's own policy hides.
     if (!filter?.isEnforced) throw error
+    if (!isMirrorError(error) || !hasBanNotice(error.message)) return
+    // A reason is meant for clients, but this policy may hide the versions that the parent offers instead.
+    const [notice = ''] = error.message.split(MIRROR_OFFERS)
+    throw new MirrorError(error.code, notice, error.fields)
   })
 }

@@ -7,6 +7,7 @@ import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import { renderErrorNotice, renderPageHeading } from '../elements.ts'
 import { renderPublicPage } from '../public-layout.ts'
+import { findAddressBanReason, renderVersionBans } from './ban-notices.ts'
 import {
   buildCatalogUrl,
   CATALOG_KINDS,
@@ -38,9 +39,10 @@ export async function renderCatalogPage(context: CatalogPageContext): Promise<Ht
   try {
     if (kind === undefined) return { ...page(notCached(context, 'provider'), 'Not found'), status: 404 }
     if (segments.length === 0) return page(withNotice(await renderCatalogListPage(context, kind)))
-    const found = await context.catalog.find(context.viewer, kind, parseAddress(kind, segments))
+    const address = parseAddress(kind, segments)
+    const found = await context.catalog.find(context.viewer, kind, address)
     if (found === 'counting') return page(html`${renderPageHeading(title)}${CACHE_LOADING_NOTICE}`)
-    if (found === undefined) return { ...page(withNotice(notCached(context, kind)), 'Not found'), status: 404 }
+    if (found === undefined) return { ...page(withNotice(notCached(context, kind, address)), 'Not found'), status: 404 }
     return page(withNotice(await ADDRESS_PAGES[kind](context, found)), found.path)
   } catch (error) {
     const problem = context.report(error)
@@ -59,12 +61,17 @@ function parseAddress(kind: CatalogKind, [host = '', ...path]: readonly string[]
   }
 }
 
-/** The same page for what is not cached and for what the visitor may not see. */
-function notCached(context: CatalogPageContext, kind: CatalogKind): HtmlMarkup {
+/** The same page for what is not cached and for what the visitor may not see, except for the reasons of bans. */
+function notCached(context: CatalogPageContext, kind: CatalogKind, address = ''): HtmlMarkup {
+  const reason = findAddressBanReason(context, kind, address)
   const advice =
     context.site.mode === 'sealed'
       ? `This mirror is sealed. ${getSealedMirrorAdvice(context)}`
       : 'You may still be able to use it: the mirror fetches what it serves on first use.'
-  return html`${renderPageHeading(`This ${kind} is not listed here`, advice)}
+  const heading =
+    reason === undefined
+      ? renderPageHeading(`This ${kind} is not listed here`, advice)
+      : renderPageHeading(`This ${kind} is banned here`, reason)
+  return html`${heading}${kind !== 'repository' && address !== '' && renderVersionBans(context, address)}
 <p><a class="button" href="${buildCatalogUrl(context, kind)}">Show all ${CATALOG_SECTIONS[kind].path}</a></p>`
 }

@@ -27,6 +27,7 @@ import {
   selectCatalogVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
+import { renderVersionBans } from './ban-notices.ts'
 import { buildCatalogUrl, type CatalogPageContext } from './catalog-page-context.ts'
 
 const MAX_DEPENDENCIES = 50
@@ -71,7 +72,7 @@ export async function renderCatalogModulePage(context: CatalogPageContext, cache
 ${renderReadmeSection(version, failure ?? renderReadme(docs?.readme))}
 ${docs && documentation(docs, version)}
 ${dependencyList && renderSection('Dependencies', `Version ${version}`, dependencyList)}
-${renderSection('Versions', '', html`${versionTable}${footer}`)}`
+${renderSection('Versions', '', html`${renderVersionBans(context, cached.address)}${versionTable}${footer}`)}`
 }
 
 /** The rows of a fleet's bucket have neither calls nor a problem. */

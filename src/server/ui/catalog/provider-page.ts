@@ -21,6 +21,7 @@ import {
   selectCatalogVersionFromUrl,
   toTerraformIdentifier,
 } from './address-facts.ts'
+import { renderVersionBans } from './ban-notices.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
@@ -68,7 +69,7 @@ export async function renderCatalogProviderPage(
   ])
   return html`${renderCatalogEntryHeader(context, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
 ${renderSection('Packages', `Version ${version}`, failure ?? packageTable)}
-${renderSection('Versions', legend, matrix(context, cached, versions))}`
+${renderSection('Versions', legend, html`${renderVersionBans(context, cached.address)}${matrix(context, cached, versions)}`)}`
 }
 
 function matrix(context: CatalogPageContext, cached: CatalogEntry, versions: readonly CatalogVersion[]): HtmlMarkup {

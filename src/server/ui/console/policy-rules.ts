@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import { expandExclusion } from '../../../terraform/protocol/ban-reason.ts'
 import { findMirroredProgramByAddress } from '../../../terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { RedactedAccessRules } from '../../operations/access-rules/access-rules.ts'
@@ -43,8 +44,12 @@ function describeSource({ mirror, exportedAt }: NonNullable<Policy['importedFrom
   return html`<code>${renderBreakableName(mirror)}</code>, exported ${formatDate(time)} ${formatTimeOfDay(time)}`
 }
 
-function describeVersions({ pattern, constraint }: Policy['versions'][number]): HtmlMarkup {
-  return html`${renderPolicyPattern(pattern)}: <code>${formatVersionConstraint(constraint)}</code>`
+function renderReason(reason: string | undefined): HtmlContent {
+  return reason && html` (reason: ${reason})`
+}
+
+function describeVersions({ pattern, constraint, reason }: Policy['versions'][number]): HtmlMarkup {
+  return html`${renderPolicyPattern(pattern)}: <code>${formatVersionConstraint(constraint)}</code>${renderReason(reason)}`
 }
 
 function describeAgeException({ pattern, version, age }: Policy['minimumAgeFor'][number]): HtmlMarkup {
@@ -58,13 +63,21 @@ function describeSigners({ pattern, keys }: Policy['signers'][number]): HtmlMark
 function describeSelection(selection: Policy['git']): HtmlContent {
   if (selection === undefined) return 'None'
   const { include, exclude } = selection
-  const list = (patterns: readonly string[]) =>
-    patterns.map((each, index) => html`${index > 0 && ', '}${renderPolicyPattern(each)}`)
+  const list = (entries: typeof exclude) =>
+    entries
+      .map(expandExclusion)
+      .map(
+        ({ pattern, reason }, index) =>
+          html`${index > 0 && ', '}${renderPolicyPattern(pattern)}${renderReason(reason)}`,
+      )
   return html`${include ? html`Only ${list(include)}` : 'All'}${exclude.length > 0 && html`, except ${list(exclude)}`}`
 }
 
 function describeExclusions(selection: Policy['git']): HtmlContent {
-  return renderLines((selection?.exclude ?? []).map((pattern) => html`${renderPolicyPattern(pattern)} is excluded`))
+  const exclusions = (selection?.exclude ?? []).map(expandExclusion)
+  return renderLines(
+    exclusions.map(({ pattern, reason }) => html`${renderPolicyPattern(pattern)} is excluded${renderReason(reason)}`),
+  )
 }
 
 /** Exact, unlike `formatDuration`. */
