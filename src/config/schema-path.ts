@@ -58,6 +58,7 @@ export function findSchemaAtPath(schema: z.core.$ZodType, path: SettingPath): z.
 
 function listElement(schema: z.core.$ZodType): z.core.$ZodType | undefined {
   const inner = unwrapSchema(schema)
+  if (inner instanceof z.ZodUnion) return inner.options.map(listElement).find((element) => element !== undefined)
   return inner instanceof z.ZodArray ? inner.element : undefined
 }
 

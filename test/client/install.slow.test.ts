@@ -59,6 +59,19 @@ beforeAll(async () => {
 afterAll(() => opened.disposeAsync())
 
 describe('install', () => {
+  test('prints the reason of a ban for a version, a range and a whole program', async () => {
+    const policy = {
+      versions: { terraform: { constraint: '< 1.10', reason: 'Not reviewed' } },
+      programs: { exclude: [{ pattern: 'tofu', reason: 'Use Terraform' }, 'terragrunt'] },
+    }
+    await using banning = await startMirror({ origin, config: { programs: site.programs, policy } })
+    await using laptop = await openLaptop(banning)
+    for (const program of ['terraform@1.10.0', 'terraform@>= 1.10'])
+      expect((await laptop.install(program)).stderr).toContain('banned by the policy of this mirror: Not reviewed')
+    expect((await laptop.install('tofu@1.8.0')).stderr).toContain('banned by the policy of this mirror: Use Terraform')
+    expect((await laptop.install('terragrunt@1.0.6')).stderr).toContain('does not serve terragrunt to you')
+  })
+
   test('installs all three programs, and prints the versions that it chose', async () => {
     await using laptop = await openLaptop(mirror)
     const { code, stdout, stderr } = await laptop.install('terraform@latest', 'opentofu@~> 1.7', 'terragrunt@v1.0.6')

@@ -89,6 +89,7 @@ function nameOf(path: readonly string[]): string {
   return path
     .join('.')
     .replace(/(tokens|programs)\.\*/, '$1.NAME')
+    .replace('versions.*', 'versions.PATTERN')
     .replaceAll('*', 'HOST')
 }
 

@@ -128,6 +128,15 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   })
   afterAll(() => Promise.all([testbed[Symbol.asyncDispose](), site[Symbol.asyncDispose]()]))
 
+  test("git gets the reason of the parent's ban", async () => {
+    const { sidecar, configureParent } = await startPair()
+    await fill(sidecar)
+    await configureParent({ policy: { git: { exclude: [{ pattern: BAN.git.exclude[0], reason: 'Moved' }] } } })
+    expect((await sidecar.request(refsOf('net'))).body.toString()).toContain(
+      'banned by the policy of this mirror: Moved',
+    )
+  })
+
   test('starts and serves its cache during every kind of outage, and never reports an outage as "not found"', async () => {
     const { sidecar, network } = await startPair()
     const paths = await fill(sidecar)

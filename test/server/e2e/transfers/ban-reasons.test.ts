@@ -2,7 +2,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { EXPLAIN_MISSING_VERSION_PATH } from '../../../../src/terraform/protocol/missing-version.ts'
 import { loadConfigText } from '../../../deploy/kubernetes.ts'
-import { readAdminToken, requestAdmin } from '../../../fixtures/admin-client.ts'
+import { readAdminToken } from '../../../fixtures/admin-client.ts'
 import { GitTestbed, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { type InProcessTestMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../../fixtures/mirror-workspace.ts'
@@ -14,6 +14,7 @@ import { signInToConsole } from '../../ui/console-client.ts'
 const WIDGET = `${REGISTRY_HOST}/acme/widget`
 const REPOSITORY = `${REGISTRY_HOST}/git/acme/dns`
 const REFS = `/git/${REPOSITORY}.git/info/refs?service=git-upload-pack`
+const DOWNLOAD = `/v1/providers/${WIDGET}/1.1.0/download/linux/amd64`
 const VERSIONS = ['1.0.0', '1.1.0', '1.2.0', '2.0.0-rc.1']
 const REASON = 'Löscht <b>data</b>'
 const ESCAPED = 'Löscht &lt;b&gt;data&lt;/b&gt;'
@@ -35,11 +36,11 @@ const list = async (mirror: TestMirror, address = WIDGET) =>
   (await mirror.request(`/v1/providers/${address}/versions`)).json()
 const explain = async (mirror: TestMirror, version: string) =>
   (await mirror.request(`/${EXPLAIN_MISSING_VERSION_PATH}${WIDGET}?${new URLSearchParams({ version })}`)).json().error
-const browse = async (path: string) => (await online.request(`/browse/${path}`)).text
+const browse = async (path: string) => (await online.request(`/browse/${path}`)).body.toString()
 
 async function openConsole(mirror: TestMirror, path: string): Promise<string> {
   const session = await signInToConsole(mirror, await readAdminToken(mirror))
-  return (await session.get(path)).text
+  return (await session.open(path)).html
 }
 
 async function exportUnder(policy: object): Promise<string> {
@@ -73,6 +74,7 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await expect(testbed.clone(online, 'dns')).rejects.toThrow(`${REPOSITORY} ${NOTICE}`)
     expect(await browse(`providers/${WIDGET}`)).toContain(ESCAPED)
     expect(await browse(`repositories/${REPOSITORY}`)).toContain(ESCAPED)
+    expect(await openConsole(online, `item?${new URLSearchParams({ q: `${WIDGET} 1.1.0` })}`)).not.toContain(REASON)
     expect((await runAdminCommand(online, 'explain', WIDGET, '1.1.0')).stdout).toContain('<b>data</b>')
   })
 
@@ -111,16 +113,16 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await using mirror = await start(config)
     const paths = [
       `/v1/providers/${WIDGET}/versions`,
-      `/providers/${WIDGET}/1.1.0.json`,
+      DOWNLOAD,
       `/${EXPLAIN_MISSING_VERSION_PATH}${WIDGET}?version=1.1.0`,
       `/browse/providers/${WIDGET}`,
       `/browse/repositories/${REPOSITORY}`,
       ...('auth' in config ? [REFS] : []),
     ]
     for (const path of paths) {
-      const { status, text } = await mirror.request(path)
+      const { status, body } = await mirror.request(path)
       expect([401, 404], path).toContain(status)
-      expect(text, path).not.toMatch(/Löscht|banned/)
+      expect(body.toString(), path).not.toMatch(/Löscht|banned/)
     }
   })
 
@@ -137,7 +139,7 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await using strict = await startSidecarOf(online, REGISTRY_HOST, { policy: { versions: { [WIDGET]: '< 1.2' } } })
     expect(await explain(strict, '1.1.0')).toContain(NOTICE)
     expect(await explain(strict, '1.1.0')).not.toContain('1.2.0')
-    expect((await strict.archive('acme/widget', '1.1.0', 'linux_amd64')).json().error).toContain(NOTICE)
+    expect((await strict.request(DOWNLOAD)).json().error).toContain(NOTICE)
   })
 
   test('crosses two air gaps, and changes without lifting the ban', async () => {
@@ -145,12 +147,12 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await using inner = await start({ mode: 'sealed' })
     const added = await run(sealed, 'import', unbanned, await exportUnder(banning(REASON)))
     expect(added).toContain(`added a ban: ${WIDGET} must satisfy "!= 1.1.0"; reason: "${REASON}"`)
-    expect((await openConsole(sealed, 'access')).split(ESCAPED)).toHaveLength(3)
+    expect((await openConsole(sealed, 'policies')).split(ESCAPED)).toHaveLength(3)
     const passedOn = testbed.newPath()
     await run(sealed, 'export', passedOn)
     await run(inner, 'import', passedOn)
     expect(await explain(inner, '1.1.0')).toContain(NOTICE)
-    expect((await inner.request(REFS)).text).toContain(NOTICE)
+    expect((await inner.request(REFS)).body.toString()).toContain(NOTICE)
 
     const changed = await run(sealed, 'import', await exportUnder(banning('Other')))
     expect(changed).toContain(`changed the reason of a ban: git::${REPOSITORY} is excluded; reason: "Other"`)
@@ -171,7 +173,9 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await using sealed = await start({ mode: 'sealed' })
     await run(sealed, 'import', unbanned, await exportUnder(banning()))
     await expect(testbed.clone(sealed, 'dns')).rejects.toThrow(`does not serve ${REPOSITORY}`)
-    expect((await requestAdmin(sealed, '/rejections')).text).toContain('it is hidden by importedBans.git: ')
+    const page = await openConsole(sealed, `item?${new URLSearchParams({ q: `git::https://${REPOSITORY}` })}`)
+    expect(page).toContain('It is hidden by importedBans.git: ')
+    expect(page).toContain('Lift the ban at the mirror that exported it')
   })
 
   test("survives the console's snippet for another ban", async () => {
@@ -179,7 +183,7 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     await configure({
       policy: { versions: { [WIDGET]: ['< 3', { constraint: '!= 1.1.0', reason: reason.replace('$', '$$$$') }] } },
     })
-    const page = await openConsole(online, `item?${new URLSearchParams({ name: `${WIDGET} 1.0.0` })}`)
+    const page = await openConsole(online, `item?${new URLSearchParams({ q: `${WIDGET} 1.0.0` })}`)
     const text = page
       .replaceAll(/<[^>]+>/g, '')
       .replaceAll('&quot;', '"')
