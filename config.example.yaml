@@ -222,7 +222,9 @@ verification:
   #modules: { include: ["*/terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
   #git: { include: ["git.acme.example/platform/*"], exclude: [] } # and for git repositories
   #programs: { include: [terraform, tofu], exclude: [] } # and for programs
-  #versions: { "*/hashicorp/aws": ">= 5.0, != 5.90.0" } # other versions are hidden
+  #versions: # other versions are hidden
+    #"*/hashicorp/aws": ">= 5.0, != 5.90.0"
+    #"*/hashicorp/google": { constraint: "< 7.0", reason: Not tested yet } # clients see the reason
   #minimumAge: 3d # a version is hidden until it is this old
   #minimumAgeFor: { "*/hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions
   #ageFromFirstSeen: true # a version without a date ages from when this mirror first saw it; default: it counts as old

@@ -184,6 +184,10 @@ export class PolicyFilter implements CallerPolicyFilter {
     return findDisclosedBanOfRequest(this.#evaluateName(item))
   }
 
+  findDisclosedRepositoryBan(address: RepositoryAddress): DisclosedBan | undefined {
+    return findDisclosedBan(this.evaluateRepository(address))
+  }
+
   /** The enforced entries of `versions` that have a reason. Empty if the address is hidden. */
   listDisclosedVersionRules(item: ItemAddress): VersionPolicyRule[] {
     const policies = this.allowsAddress(item) ? this.#selectRules(item).filter(isPolicyEnforced) : []

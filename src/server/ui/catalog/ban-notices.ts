@@ -3,7 +3,6 @@ import { parseFullItemAddress } from '../../../terraform/protocol/item-address.t
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
 import { formatVersionConstraint } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { CatalogKind } from '../../operations/catalog/catalog-entry.ts'
-import { findDisclosedBan } from '../../policy/disclosed-bans.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import type { CatalogPageContext } from './catalog-page-context.ts'
 
@@ -15,7 +14,7 @@ export function findAddressBanReason(
 ): string | undefined {
   if (filter === undefined || address === '') return undefined
   if (kind !== 'repository') return filter.findDisclosedBan(parseFullItemAddress(address))?.banReason
-  return findDisclosedBan(filter.evaluateRepository(parseRepositoryFromGitSource(address)))?.banReason
+  return filter.findDisclosedRepositoryBan(parseRepositoryFromGitSource(address))?.banReason
 }
 
 /** One line for each rule about versions that has a reason. The address need not exist. */
