@@ -10,7 +10,11 @@ export function applyFleetUsage<Row extends { readonly item: string }>({
   items,
   fleetUsage,
 }: FleetUsageOfPage & { readonly items: readonly Row[] }): Row[] {
-  return items.map((row) => ({ ...row, ...fleetUsage?.[row.item] }))
+  return items.map((row) => {
+    const usage = fleetUsage?.[row.item]
+    // A client at another replica may have used the item since this replica warmed it.
+    return usage === undefined ? row : { ...row, lastUsedBy: undefined, ...usage }
+  })
 }
 
 /** Says which replicas the printed usage covers. Prints nothing outside a fleet. */

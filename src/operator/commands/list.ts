@@ -11,6 +11,7 @@ import {
   type UncachedInHouseModule,
   type UncachedInHousePackage,
 } from '../../admin-api/inventory.ts'
+import { labelLastUse } from '../../admin-api/last-use.ts'
 import { cliUsageError } from '../../command-line/command-error.ts'
 import { printNotice } from '../../command-line/terminal/output.ts'
 import type { TextTableColumn } from '../../command-line/terminal/table.ts'
@@ -57,7 +58,10 @@ function usageColumns(
   return [
     { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
     { title: cachedAtTitle, cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatTimeAgo(cachedAt)) },
-    { title: 'LAST USED', cell: ({ lastUsedAt }) => formatTimeAgo(lastUsedAt) },
+    {
+      title: 'LAST USED',
+      cell: (row) => labelLastUse(formatTimeAgo(row.lastUsedAt), 'lastUsedBy' in row ? row.lastUsedBy : undefined),
+    },
     { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
     { title: 'PINS', cell: ({ pins }) => pins.join(',') },
   ]

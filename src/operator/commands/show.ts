@@ -141,16 +141,18 @@ function formatUncached({ item, size, publishedAt, pins }: UncachedInHouseItem):
   ])
 }
 
+const OPERATION_NAMES = { warm: 'a warm', import: 'an import' }
+
 function formatTimestamp(time: string | null): string {
   return time === null ? 'never' : `${time} (${formatTimeAgo(time)})`
 }
 
 function usageRows(cached: CachedPackage | CachedModule | CachedRepository): TerminalLabeledValue[] {
-  const { cachedAt, lastUsedAt, hits, pins } = cached
+  const { cachedAt, lastUsedAt, lastUsedBy, hits, pins } = cached
   return [
     ['first seen', 'firstSeenAt' in cached ? formatTimestamp(cached.firstSeenAt) : undefined],
     ['cached', formatTimestamp(cachedAt)],
-    ['last used', formatTimestamp(lastUsedAt)],
+    ['last used', formatTimestamp(lastUsedAt) + (lastUsedBy ? `, by ${OPERATION_NAMES[lastUsedBy]}` : '')],
     ['hits', String(hits)],
     ['pins', pins],
   ]

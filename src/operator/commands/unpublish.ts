@@ -84,8 +84,8 @@ function parseArguments(args: readonly string[]): { address: string; version: st
 function formatPreview(preview: UnpublishPreview): string[] {
   const { address, version, unpublishedAt, copies, pins, fetches, recording, coverage } = preview
   const callers = fetches.map(
-    ({ caller, project, lastFetchedAt }) =>
-      `${caller}${project ? ` (${project})` : ''}, ${formatTimeAgo(lastFetchedAt)}`,
+    ({ caller, project, lastFetchedAt, isMetadataOnly }) =>
+      `${caller}${project ? ` (${project})` : ''}, ${formatTimeAgo(lastFetchedAt)}${isMetadataOnly ? ', metadata only' : ''}`,
   )
   const nobody = recording ? 'no download is recorded' : 'unknown, because history.callers is off'
   return formatTerminalLabeledValues([

@@ -19,6 +19,7 @@ const columns: readonly TextTableColumn<UsageHistoryEntry>[] = [
   { title: 'LAST FETCHED BY', cell: ({ caller }) => caller },
   { title: 'PROJECT', cell: ({ project }) => project ?? '' },
   { title: 'WHEN', cell: ({ lastFetchedAt }) => formatTimeAgo(lastFetchedAt) },
+  { title: 'NOTE', cell: ({ isMetadataOnly }) => (isMetadataOnly ? 'metadata only' : '') },
 ]
 
 /** `terramirror usage`: which callers fetched which versions. */

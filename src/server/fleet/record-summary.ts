@@ -8,7 +8,10 @@ export type BucketItemKind = ItemKind | 'repository'
 
 /** A row of a listing without usage and pins, which change independently of the record. */
 export type BucketInventoryRow<K extends BucketItemKind = BucketItemKind> = {
-  [Each in K]: Omit<(ListingRowByKind & { repository: CachedRepository })[Each], 'lastUsedAt' | 'hits' | 'pins'>
+  [Each in K]: Omit<
+    (ListingRowByKind & { repository: CachedRepository })[Each],
+    'lastUsedAt' | 'lastUsedBy' | 'hits' | 'pins'
+  >
 }[K]
 
 /** The part of a record that the bucket index stores. */

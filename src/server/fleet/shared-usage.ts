@@ -5,6 +5,13 @@ import { z } from 'zod'
 import { KeyedMutex } from '../../base/concurrency/keyed-mutex.ts'
 import { DAY_MS } from '../../base/time-units.ts'
 import type { ItemUsage, ItemUsageTracker } from '../cache/inventory/item-usage-tracker.ts'
+import {
+  decodeStoredUses,
+  encodeStoredUses,
+  type RecordedItemUsage,
+  StoredUseOperations,
+  StoredUseRows,
+} from '../cache/inventory/stored-uses.ts'
 import type { FleetStore } from '../store/bucket/fleet-store.ts'
 import { skipInvalidBucketRecord } from '../store/bucket/signed-records.ts'
 
@@ -22,11 +29,12 @@ const Shard = z.object({
   since: z.number(),
   /** The IDs of the latest batches, so that a retried write does not count a batch twice. */
   batches: z.array(z.string()),
-  /** Name, time of the last use, hits. The most recently used item comes first. */
-  uses: z.array(z.tuple([z.string(), z.number(), z.number()])),
+  /** The most recently used item comes first. */
+  uses: StoredUseRows,
+  usedBy: StoredUseOperations,
 })
 type Shard = z.infer<typeof Shard>
-type Uses = Map<string, { lastUsedAt: number; hits: number }>
+type Uses = Map<string, RecordedItemUsage>
 
 /** How all replicas together have used each item. Each replica adds its new uses in batches. Times are the bucket's. */
 export class SharedUsageTracker {
@@ -48,11 +56,11 @@ export class SharedUsageTracker {
     this.reportEveryMs = store.scanEveryMs / 2
     this.#store = store
     this.#local = local
-    local.useListeners.add((name, hits, before) => {
+    local.useListeners.add((name, hits, before, lastUsedBy) => {
       const [shard, now] = [shardOf(name), store.bucket.now()]
       const uses = this.#unsent.get(shard) ?? new Map()
       this.#unsent.set(shard, uses)
-      add(uses, name, { lastUsedAt: now, hits })
+      add(uses, name, { lastUsedAt: now, hits, lastUsedBy })
       const isFirstDownload = hits > 0 && before.hits === 0
       const wasIdle = now - (before.lastUsedAt ?? now) > DAY_MS
       if (isFirstDownload || wasIdle) this.#urgent.add(shard)
@@ -76,7 +84,7 @@ export class SharedUsageTracker {
       if (use !== undefined) add(merged, name, use)
     }
     const [shared, own] = [merged.get(name), this.#local.of(name)]
-    return { lastUsedAt: shared?.lastUsedAt ?? own.lastUsedAt, hits: Math.max(shared?.hits ?? 0, own.hits) }
+    return { ...(shared ?? own), hits: Math.max(shared?.hits ?? 0, own.hits) }
   }
 
   /** Milliseconds since the records were read. Infinite while they are not loaded. */
@@ -194,11 +202,13 @@ export class SharedUsageTracker {
       if (batch === undefined || base.batches.includes(batch.id)) return current === undefined ? base : undefined
       const uses = toMap(base)
       for (const [name, use] of batch.uses) add(uses, name, use)
-      const rows = Array.from(uses, ([name, use]): Shard['uses'][number] => [name, use.lastUsedAt, use.hits])
+      const recent = [...uses].sort(([, a], [, b]) => b.lastUsedAt - a.lastUsedAt).slice(0, MAX_USES)
+      const { rows, usedBy } = encodeStoredUses(recent)
       return {
         since: base.since,
         batches: [...base.batches, batch.id].slice(-MAX_BATCH_IDS),
-        uses: rows.sort((a, b) => b[1] - a[1]).slice(0, MAX_USES),
+        uses: rows,
+        ...(usedBy && { usedBy }),
       }
     }
     this.#cacheShard(shard, await records.update(['usage', shard], Shard, change, { repair: true }))
@@ -215,11 +225,12 @@ function shardOf(name: string): string {
   return String(crc32(name) % SHARDS)
 }
 
-function toMap({ uses }: Shard): Uses {
-  return new Map(uses.map(([name, lastUsedAt, hits]) => [name, { lastUsedAt, hits }]))
+function toMap({ uses, usedBy }: Shard): Uses {
+  return new Map(decodeStoredUses(uses, usedBy))
 }
 
-function add(uses: Uses, name: string, { lastUsedAt, hits }: { lastUsedAt: number; hits: number }): void {
+function add(uses: Uses, name: string, use: RecordedItemUsage): void {
   const before = uses.get(name)
-  uses.set(name, { lastUsedAt: Math.max(lastUsedAt, before?.lastUsedAt ?? 0), hits: hits + (before?.hits ?? 0) })
+  const latest = before !== undefined && before.lastUsedAt > use.lastUsedAt ? before : use
+  uses.set(name, { ...latest, hits: use.hits + (before?.hits ?? 0) })
 }

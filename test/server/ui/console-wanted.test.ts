@@ -1,7 +1,9 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { HOUR_MS } from '../../../src/base/time-units.ts'
+import { CLIENT_COMMAND_USER_AGENT } from '../../../src/client/mirror-connection.ts'
 import { findListedWithoutFetch } from '../../../src/server/operations/wanted/wanted-report.ts'
 import { readAdminToken, requestAdmin } from '../../fixtures/admin-client.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
@@ -67,13 +69,61 @@ test("only the same caller's fetch in the same run explains a recent version lis
   const request = (item: string, caller: string, lastAt: number) => {
     return { item, caller, project: '', firstAt: 0, lastAt, count: 1 }
   }
-  const lists = [request(WIDGET, 'raised', now), request(WIDGET, 'served', now), request(WIDGET, 'old', 0)]
+  const callers = ['raised', 'second-root', 'served', 'exec', 'has-copy']
+  const lists = [...callers.map((caller) => request(WIDGET, caller, now)), request(WIDGET, 'old', 0)]
   const fetches = [
-    request(`${WIDGET} 1.0.0`, 'raised', now - HOUR_MS),
-    request(`${WIDGET} 1.0.0`, 'served', now - 60_000),
+    { ...request(`${WIDGET} 1.0.0`, 'raised', now - HOUR_MS), relayedAt: now - HOUR_MS },
+    request(`${WIDGET} 1.0.0`, 'second-root', now - 1_000),
+    request(`${WIDGET} 1.0.0`, 'served', now + 1),
+    { ...request(`${WIDGET} 1.0.0`, 'exec', now - 120_000), relayedAt: now - 120_000 },
+    { ...request(`${WIDGET} 1.0.0`, 'has-copy', now - 30_000), unconfirmed: { since: 0 } },
   ]
-  expect(findListedWithoutFetch({ lists, fetches }, now)).toMatchObject([{ address: WIDGET, callers: ['raised'] }])
+  expect(findListedWithoutFetch({ lists, fetches }, { items: [], copies: [] }, now)).toMatchObject([
+    { address: WIDGET, callers: ['raised', 'second-root'] },
+  ])
 })
+
+test('a failed init is listed although the same caller has just installed another version', async () => {
+  await sealed.archive(WIDGET, '1.0.0', 'linux_amd64')
+  await expect.poll(readList).toMatchObject({ listedWithoutFetch: [] })
+  await sleep(5)
+  await sealed.index(WIDGET)
+  await expect.poll(readList).toMatchObject({ listedWithoutFetch: [{ address: WIDGET }] })
+  expect(await readPage()).toContain('If one of them fails and another then fetches')
+})
+
+test('a download by exec explains the version list that its client requests next', async () => {
+  await sealed.archive(WIDGET, '1.0.0', 'linux_amd64', { headers: { 'user-agent': CLIENT_COMMAND_USER_AGENT } })
+  await sleep(5)
+  await sealed.index(WIDGET)
+  expect((await readList()).listedWithoutFetch).toEqual([])
+})
+
+test('possibly missing items have a count and pages, and a row ends when an import adds to its item', async () => {
+  await using origin = await startOrigin()
+  await using source = await startMirror({ origin })
+  await using target = await startMirror({ origin, config: { mode: 'sealed' } })
+  const transfer = async (version: string, names: readonly string[]) => {
+    for (const provider of names) await origin.publish({ provider, version, platforms: ['linux_amd64'] })
+    const providers = names.map((name) => ({ source: `${REGISTRY_HOST}/${name}`, version }))
+    await requestAdmin(source, '/warm?wait=true', { method: 'POST', body: { providers, platforms: ['linux_amd64'] } })
+    const file = join(source.directory, `${version}.tar`)
+    expect(await runAdminCommand(source, 'export', file)).toMatchObject({ code: 0 })
+    expect(await runAdminCommand(target, 'import', file)).toMatchObject({ code: 0 })
+  }
+  const names = Array.from({ length: 52 }, (_, n) => `acme/p${100 + n}`)
+  await transfer('1.0.0', names)
+  for (const name of names) await target.index(name)
+  const { open } = await signInToConsole(target, await readAdminToken(target))
+  await expect.poll(async () => (await open('wanted')).text).toContain('52 items')
+  const next = /href="(\?cursor=[^"#]*)#possibly-missing">Next/.exec((await open('wanted')).html)?.[1]
+  expect((await open(`wanted${next}`)).text.match(/acme\/p1\d\d/g)).toHaveLength(2)
+
+  await transfer('2.0.0', ['acme/p151'])
+  const { text } = await open('wanted')
+  expect(text).toContain('51 items')
+  expect(text).not.toContain('acme/p151')
+}, 60_000)
 
 test('Dismiss stays on its page, until that page is empty', async () => {
   await Promise.all(Array.from({ length: 52 }, (_, n) => sealed.index(`${REGISTRY_HOST}/acme/p${100 + n}`)))

@@ -1,28 +1,38 @@
 import { z } from 'zod'
+import type { UsingOperation } from '../../../admin-api/last-use.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Journal } from '../../store/journal.ts'
+import {
+  decodeStoredUses,
+  encodeStoredUses,
+  type RecordedItemUsage,
+  StoredUseOperations,
+  StoredUseRows,
+} from './stored-uses.ts'
 
 const FLUSH_MS = 10_000
 const ENTRIES_PER_LINE = 200
 /** The journal is rewritten when it has this many entries more than needed. */
 const SPARE_ENTRIES = 10_000
 
-const usedLineSchema = z.object({ used: z.array(z.tuple([z.string(), z.number(), z.number()])) })
+const usedLineSchema = z.object({ used: StoredUseRows, usedBy: StoredUseOperations })
 const forgottenLineSchema = z.object({ forgotten: z.array(z.string()) })
 
 export interface ItemUsage {
   /** Milliseconds since 1970; undefined if it was never used. */
   readonly lastUsedAt: number | undefined
   readonly hits: number
+  /** Undefined if the last use was a client's. */
+  readonly lastUsedBy?: UsingOperation | undefined
 }
 
 /** Is notified of each use of an item. */
 export interface ItemUsageObserver {
   /**
    * Records that an item was served `hits` times (default 1). 0 is a use without a download, such as a warm or a
-   * request for the item's URL. Very cheap.
+   * request for the item's URL. `by` is undefined for a client. Very cheap.
    */
-  touch(name: string, hits?: number): void
+  touch(name: string, hits?: number, by?: UsingOperation): void
 }
 
 export interface ItemUsageTrackerParts {
@@ -32,11 +42,6 @@ export interface ItemUsageTrackerParts {
   readonly log: Log
   /** How long new data may be in memory only. Default 10 seconds. */
   readonly flushMs?: number
-}
-
-interface Entry {
-  lastUsedAt: number
-  hits: number
 }
 
 const NEVER_USED: ItemUsage = { lastUsedAt: undefined, hits: 0 }
@@ -49,9 +54,9 @@ export class ItemUsageTracker implements ItemUsageObserver {
   /** Called with each item that is not cached any more, before its use is forgotten. */
   readonly forgetListeners = new Set<(name: string) => void>()
   /** Called with the arguments of each `touch`, and the item's usage before it. */
-  readonly useListeners = new Set<(name: string, hits: number, before: ItemUsage) => void>()
+  readonly useListeners = new Set<(name: string, hits: number, before: ItemUsage, by?: UsingOperation) => void>()
   readonly #parts: ItemUsageTrackerParts
-  readonly #entries = new Map<string, Entry>()
+  readonly #entries = new Map<string, RecordedItemUsage>()
   readonly #changed = new Set<string>()
   readonly #forgotten = new Set<string>()
   /** The time of the latest entry. If it is in the future, the clock was set back. */
@@ -81,18 +86,18 @@ export class ItemUsageTracker implements ItemUsageObserver {
 
   /** Loads the data of earlier processes and adds it to what was used meanwhile. Never rejects. */
   async load(): Promise<void> {
-    const before = new Map<string, Entry>()
+    const before = new Map<string, RecordedItemUsage>()
     try {
       for await (const line of this.#parts.journal.read()) this.#written += readLine(line, before)
     } catch (error) {
       this.#parts.log.warn({ err: error }, 'could not read when items were last used; they count as unused')
     }
-    for (const [name, { lastUsedAt, hits }] of before) {
+    for (const [name, use] of before) {
       if (this.#forgotten.has(name)) continue
       const since = this.#entries.get(name)
-      if (since === undefined) this.#entries.set(name, { lastUsedAt, hits })
-      else since.hits += hits
-      this.#latest = Math.max(this.#latest, lastUsedAt)
+      if (since === undefined) this.#entries.set(name, use)
+      else since.hits += use.hits
+      this.#latest = Math.max(this.#latest, use.lastUsedAt)
     }
     this.#loaded = true
     this.#loading.resolve()
@@ -100,16 +105,17 @@ export class ItemUsageTracker implements ItemUsageObserver {
     if (this.#changed.size + this.#forgotten.size > 0) this.#scheduleFlush()
   }
 
-  touch(name: string, hits = 1): void {
+  touch(name: string, hits = 1, by?: UsingOperation): void {
     const now = this.#parts.now()
     this.#clampFutureTimes(now)
     const entry = this.#entries.get(name)
-    for (const listener of this.useListeners) listener(name, hits, entry ?? NEVER_USED)
+    for (const listener of this.useListeners) listener(name, hits, entry ?? NEVER_USED, by)
     if (entry === undefined) {
-      this.#entries.set(name, { lastUsedAt: now, hits })
+      this.#entries.set(name, { lastUsedAt: now, hits, lastUsedBy: by })
     } else {
       entry.lastUsedAt = now
       entry.hits += hits
+      entry.lastUsedBy = by
     }
     this.#latest = now
     this.#changed.add(name)
@@ -220,21 +226,22 @@ export class ItemUsageTracker implements ItemUsageObserver {
 
   *#lines(names: readonly string[]): Iterable<z.infer<typeof usedLineSchema>> {
     for (let index = 0; index < names.length; index += ENTRIES_PER_LINE) {
-      const used: [string, number, number][] = []
+      const uses: [string, RecordedItemUsage][] = []
       for (const name of names.slice(index, index + ENTRIES_PER_LINE)) {
         const entry = this.#entries.get(name)
-        if (entry !== undefined) used.push([name, entry.lastUsedAt, entry.hits])
+        if (entry !== undefined) uses.push([name, entry])
       }
-      yield { used }
+      const { rows, usedBy } = encodeStoredUses(uses)
+      yield { used: rows, ...(usedBy && { usedBy }) }
     }
   }
 }
 
 /** Applies a line of the journal to `entries`; returns how many entries it has. */
-function readLine(line: unknown, entries: Map<string, Entry>): number {
-  const { used = [] } = usedLineSchema.safeParse(line).data ?? {}
+function readLine(line: unknown, entries: Map<string, RecordedItemUsage>): number {
+  const { used = [], usedBy } = usedLineSchema.safeParse(line).data ?? {}
   const { forgotten = [] } = forgottenLineSchema.safeParse(line).data ?? {}
   for (const name of forgotten) entries.delete(name)
-  for (const [name, lastUsedAt, hits] of used) entries.set(name, { lastUsedAt, hits })
+  for (const [name, use] of decodeStoredUses(used, usedBy)) entries.set(name, use)
   return used.length + forgotten.length
 }

@@ -22,13 +22,13 @@ export function countOriginEquivalentBytes(response: SentResponse, isInHouse: (h
  * item for this request or for a warm. `countDownloads` includes this download.
  */
 export function isRepeatedDownload(
-  { fields, outcome }: Pick<RequestLogContext, 'fields' | 'outcome'>,
+  { fields, outcome, gitPack }: Pick<RequestLogContext, 'fields' | 'outcome' | 'gitPack'>,
   countDownloads: (item: string) => number,
 ): boolean {
   // Other clients may have joined the fetch that this request started.
   if (outcome === 'miss') return false
   const { provider, module, program, repository, version, platform } = fields
-  if (repository !== undefined) return countDownloads(`git::https://${repository}`) > 1
+  if (repository !== undefined) return gitPack?.isFirst === false
   if (module !== undefined) return countDownloads(`${module} ${version}`) > 1
   return platform !== undefined && countDownloads(`${provider ?? program} ${version} ${platform}`) > 1
 }

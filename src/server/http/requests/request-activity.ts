@@ -7,10 +7,11 @@ import type { RejectedRequestSummary } from '../../operations/activity/activity-
 import type { ActivityRecorder } from '../../operations/activity/activity-recorder.ts'
 import type { RequestLogContext } from './request-log-context.ts'
 import type { FinishedRequest, RequestHistorySink } from './request-recorder.ts'
-import { isGitUserAgent } from './user-agent.ts'
+import { isGitUserAgent, isTerramirrorUserAgent } from './user-agent.ts'
 
 type Fields = Readonly<Record<string, string>>
-type RoutedRequest = Pick<RequestLogContext, 'route' | 'fields' | 'listsRefs'>
+type ServedRequestKind = 'downloaded' | 'chose' | 'listed'
+type RoutedRequest = Pick<RequestLogContext, 'route' | 'fields' | 'gitPack'>
 
 /** The routes that clients request for the version that they chose, even if its archive is in their own cache. */
 const CHOSEN_VERSION = /\/:version(?:\.json|\/download\/:os\/:arch)$/
@@ -27,13 +28,19 @@ export function createRequestHistorySink(activity: ActivityRecorder): RequestHis
     caller: fields.caller ?? client,
     project: getOidcTokenHolderName(fields),
   })
+  const recordServed = (
+    kind: ServedRequestKind,
+    request: ReturnType<typeof toActivityRequest>,
+    { hidden, isRelayed = false }: { hidden?: string | undefined; isRelayed?: boolean },
+  ) => (kind === 'listed' ? activity.listed(request, hidden) : activity[kind](request, { isRelayed }))
   return {
     ended(logContext, finished) {
       const { error, fields, client, id: requestId } = logContext
       const { method, headers } = finished.incoming
       const isServed = wasServed(logContext, finished)
       const kind = method === 'HEAD' ? undefined : classify(logContext)
-      if (isServed && kind !== undefined) activity[kind](toActivityRequest(fields, client), logContext.hidden)
+      const details = { hidden: logContext.hidden, isRelayed: isTerramirrorUserAgent(headers['user-agent']) }
+      if (isServed && kind !== undefined) recordServed(kind, toActivityRequest(fields, client), details)
       if (!isServed && isNeededToInstall(logContext) && method !== 'HEAD' && headers.range !== USE_REPORT_RANGE)
         activity.downloadFailed(toActivityRequest(fields, client), performance.now() - logContext.startedAt)
       // If the response was served, the error only explains why it was stale.
@@ -45,16 +52,15 @@ export function createRequestHistorySink(activity: ActivityRecorder): RequestHis
     },
     repeated(response) {
       const kind = activity.recordsCallers && response.outcome !== 'negative' ? classify(response) : undefined
-      return kind && ((client) => activity[kind](toActivityRequest(response.fields, client), response.hidden))
+      return kind && ((client) => recordServed(kind, toActivityRequest(response.fields, client), response))
     },
   }
 }
 
 /** What it means if a request is served. */
-function classify(request: RoutedRequest): 'downloaded' | 'chose' | 'listed' | undefined {
-  const { route, fields, listsRefs } = request
-  if (listsRefs) return 'chose'
-  if (route.endsWith(GIT_UPLOAD_PACK)) return 'downloaded'
+function classify(request: RoutedRequest): ServedRequestKind | undefined {
+  const { route, fields, gitPack } = request
+  if (route.endsWith(GIT_UPLOAD_PACK)) return gitPack === undefined ? 'chose' : 'downloaded'
   if (fields.version === undefined) return formatItem(fields) === '' ? undefined : 'listed'
   if (route.endsWith(FILE) && !route.includes('/checksums/')) return 'downloaded'
   // A link may be unable to name the holder of an OIDC token, so any request for a version's metadata counts.

@@ -4,6 +4,7 @@ import type { Context } from 'hono'
 import { routePath } from 'hono/route'
 import type { MirrorError } from '../../../base/errors.ts'
 import type { RequestCaller } from '../../access/caller-authenticator.ts'
+import type { GitPackDownload } from '../../mirror/repositories/git-repository-service.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
 import { nextRequestId } from './request-id.ts'
 
@@ -28,8 +29,8 @@ export interface RequestLogContext {
   originSizeRatio?: number
   /** The client retries this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
-  /** A POST of git that requests only refs, as `git ls-remote` does. */
-  listsRefs?: boolean
+  /** Set if the response to git has a pack, and not only refs or a step of the negotiation. */
+  gitPack?: GitPackDownload
   outcome?: CacheOutcome
   /** See `ValueWithCacheOutcome.staleForMs`. */
   staleForMs?: number

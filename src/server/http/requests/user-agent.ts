@@ -39,6 +39,11 @@ export function isTrivyUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('trivy/') === true
 }
 
+/** True for `exec`'s own requests and for other mirrors, which fetch on behalf of a client. */
+export function isTerramirrorUserAgent(userAgent: string | undefined): boolean {
+  return /^terramirror\b/i.test(userAgent ?? '')
+}
+
 /** True for git, which prints the body of an error only if it is plain text. */
 export function isGitUserAgent(userAgent: string | undefined): boolean {
   return userAgent?.startsWith('git/') === true

@@ -7,7 +7,7 @@ import { hasErrorCode, isMirrorError, MirrorError, toError } from '../../../base
 import { DIRECT_GIT_FALLBACK_ERROR_PATTERN, GIT_ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_GIT_REFS_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
+import type { GitPackDownload, GitRepositoryService } from '../../mirror/repositories/git-repository-service.ts'
 import { getCacheControlHeader, getCallerAccessView } from '../requests/caller.ts'
 import { withoutIdleTimeout } from '../requests/client-request-context.ts'
 import { GitRequestBodyReader } from '../requests/git-request-body.ts'
@@ -62,10 +62,9 @@ export function createGitRoutes(
   })
 
   routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
-    const logContext = recordMatchedRoute(context)
+    recordMatchedRoute(context)
     const address = await repositories.find(getCallerAccessView(context), parseRequestedRepository(context))
     using body = await bodyReader.read(context.env.incoming)
-    logContext.listsRefs = body.bytes.includes('command=ls-refs')
     return await sendUploadPack(context, repositories, { address, body: body.bytes, maxStallMs })
   })
 
@@ -115,11 +114,14 @@ async function sendUploadPack(
   else outgoing.once('close', onClose)
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
+  const onPack = (pack: GitPackDownload): void => {
+    logContext.gitPack = pack
+  }
   try {
     await repositories.serveUploadPack(
       getCallerAccessView(context),
       address,
-      { body, protocol, signal },
+      { body, protocol, signal, onPack },
       async (chunks, isStale) => {
         // Only the first request of a clone has an outcome in the log and the statistics.
         const outcome = logContext.outcome ?? (isStale ? 'stale' : undefined)

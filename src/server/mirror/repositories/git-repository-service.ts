@@ -34,6 +34,17 @@ const MAX_WAIT_MS = 50_000
 /** Reads a response to its end. */
 type Send = (response: AsyncIterable<Uint8Array>) => Promise<void>
 
+/** A response with a pack, which counts as one download of its repository. */
+export interface GitPackDownload {
+  /** True if this mirror has sent no other pack since it cached the repository. */
+  readonly isFirst: boolean
+}
+
+interface ClientRequest extends UploadPackRequest {
+  /** Called when the response turns out to have a pack. */
+  readonly onPack?: (pack: GitPackDownload) => void
+}
+
 /** Serves git repositories, read-only. They follow their origins, but a release tag stays at its first seen commit. */
 export class GitRepositoryService {
   readonly #parts: RepositoryParts
@@ -64,13 +75,13 @@ export class GitRepositoryService {
 
   /**
    * Makes sure that a repository is cached, and up to date if its origin responds in time. With `revalidate`, only a
-   * recent failure prevents another fetch.
+   * recent failure prevents another fetch. Counts as a use, but not as a download.
    * @throws MirrorError `NOT_CACHED`, `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`
    */
   async refresh(address: RepositoryAddress, { revalidate = false } = {}): Promise<CacheOutcome> {
     const { space, usage } = this.#parts
     const outcome = await space.use(address, () => this.#refresh(address, revalidate))
-    usage.touch(formatRepositoryAddress(address))
+    usage.touch(formatRepositoryAddress(address), 0)
     return outcome
   }
 
@@ -82,7 +93,7 @@ export class GitRepositoryService {
   async serveUploadPack(
     view: CallerAccessView,
     address: RepositoryAddress,
-    request: UploadPackRequest,
+    request: ClientRequest,
     sendMarked: (response: AsyncIterable<Uint8Array>, isStale?: boolean) => Promise<void>,
   ): Promise<void> {
     const { space, gitStore, source } = this.#parts
@@ -184,14 +195,28 @@ export class GitRepositoryService {
   }
 
   /** Holds a slot only until the pack starts. After that the client sets the pace, and must not block others. */
-  async #sendPack(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+  async #sendPack(address: RepositoryAddress, request: ClientRequest, send: Send): Promise<void> {
     const { sent } = await this.#packs.run(async () => {
       const begun = Promise.withResolvers<void>()
-      const sent = this.#respond(address, request, (response) => send(detectPackStart(response, begun.resolve)))
+      const onPack = (): void => {
+        begun.resolve()
+        const pack = this.#countDownload(address)
+        request.onPack?.(pack)
+      }
+      const sent = this.#respond(address, request, (response) => send(detectPackStart(response, onPack)))
       await Promise.race([begun.promise, sent])
       return { sent }
     })
     await sent
+  }
+
+  /** A clone makes several requests, and a shallow one can name its commits twice, but only one response has a pack. */
+  #countDownload(address: RepositoryAddress): GitPackDownload {
+    const { usage } = this.#parts
+    const name = formatRepositoryAddress(address)
+    const isFirst = usage.of(name).hits === 0
+    usage.touch(name)
+    return { isFirst }
   }
 
   async #respond(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {

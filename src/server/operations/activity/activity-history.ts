@@ -45,6 +45,10 @@ const FetchSummary = CallerItemUsageSummary.extend({
    * See `unconfirmed-fetches.ts`.
    */
   unconfirmed: z.object({ since: Time, previousAt: Time.optional() }).optional(),
+  /** Set until the caller downloads the item. Unlike `unconfirmed`, it does not settle with time. */
+  isMetadataOnly: z.boolean().optional(),
+  /** The last download by `exec` or another mirror. Their clients may list the versions after that download. */
+  relayedAt: Time.optional(),
 })
 export type FetchSummary = z.infer<typeof FetchSummary>
 
@@ -101,7 +105,13 @@ export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchem
     ...hour,
     savedBytes: hour.savedBytes ?? hitBytes ?? Math.max(0, hour.sentBytes - hour.receivedBytes),
   }))
-  return { hours: complete, rejections, fetches, failedDownloads, lists, coverage }
+  return { hours: complete, rejections, fetches: fetches.map(inferMetadataOnly), failedDownloads, lists, coverage }
+}
+
+/** An entry without any confirmed fetch has had no download. Older releases did not store more than that. */
+function inferMetadataOnly(fetch: FetchSummary): FetchSummary {
+  const isNeverConfirmed = fetch.unconfirmed !== undefined && fetch.unconfirmed.previousAt === undefined
+  return isNeverConfirmed ? { ...fetch, isMetadataOnly: true } : fetch
 }
 
 /** Removes everything that identifies a caller. */

@@ -79,7 +79,10 @@ export class ActivityLog {
     if (fetch === undefined) return
     const before = this.#fetches.get(key)
     const merged = merge(this.#fetches, key, fetch)
-    if (before !== undefined) merged.unconfirmed = mergeUnconfirmed(before, fetch)
+    if (before === undefined) return
+    merged.unconfirmed = mergeUnconfirmed(before, fetch)
+    merged.isMetadataOnly = before.isMetadataOnly && fetch.isMetadataOnly
+    merged.relayedAt = Math.max(before.relayedAt ?? 0, fetch.relayedAt ?? 0) || undefined
   }
 
   #addFailedDownload(reported: CallerItemUsageSummary): void {

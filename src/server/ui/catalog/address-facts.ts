@@ -12,9 +12,10 @@ import {
 } from '../../operations/catalog/catalog-entry.ts'
 import { type CodeBlock, type HtmlMarkup, renderCodeBlock } from '../code-block.ts'
 import { type HtmlContent, paginateRows, renderBreakableName, renderPager, updateQueryString } from '../elements.ts'
-import { formatCountWithNoun, formatDate, formatRelativeTime, formatTimeOfDay } from '../format.ts'
+import { formatCountWithNoun, formatDate, formatTimeOfDay } from '../format.ts'
 import { buildCatalogUrl, CATALOG_SECTIONS, type CatalogPageContext } from './catalog-page-context.ts'
 import { describeCatalogUsageLag } from './fleet-lag.ts'
+import { formatLastUse } from './last-use.ts'
 
 /** The top of the page of an address: its name and facts beside the snippet to paste. */
 export function renderCatalogEntryHeader(
@@ -27,7 +28,7 @@ export function renderCatalogEntryHeader(
   const facts = {
     ...parts.facts,
     Origin: cached.origin,
-    'Last used': formatRelativeTime(cached.lastUsedAt, context.now),
+    'Last used': formatLastUse(cached, context.now),
   }
   return html`<div class="subject">
 <div><p class="up"><a href="${buildCatalogUrl(context, kind)}">${CATALOG_SECTIONS[kind].title}</a></p>

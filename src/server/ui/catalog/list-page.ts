@@ -17,7 +17,7 @@ import {
   renderPageHeading,
   renderPager,
 } from '../elements.ts'
-import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatCountWithNoun } from '../format.ts'
 import { describeWhatSealedMirrorServes } from '../status-line.ts'
 import { getNewestCatalogVersion, renderSigner } from './address-facts.ts'
 import {
@@ -27,6 +27,7 @@ import {
   getSealedMirrorAdvice,
 } from './catalog-page-context.ts'
 import { describeCatalogUsageLag } from './fleet-lag.ts'
+import { formatLastUse } from './last-use.ts'
 
 const MAX_SHOWN_PLATFORMS = 6
 const SEARCH_PLACEHOLDERS: Record<CatalogKind, string> = {
@@ -80,7 +81,7 @@ export async function renderCatalogListPage(context: CatalogPageContext, kind: C
       cell: (row) => renderSigner(signers.get(row), { withKey: false }),
     },
     { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
-    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
+    { title: 'Last used', style: 'short', cell: (row) => formatLastUse(row, now) },
   ])
   const summary =
     page.total === undefined ? 'Last used first' : `${formatCountWithNoun(page.total, kind)}, last used first`

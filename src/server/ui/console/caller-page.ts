@@ -1,6 +1,10 @@
 import { html } from 'hono/html'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
-import type { ActivityHistory, CallerItemUsageSummary } from '../../operations/activity/activity-history.ts'
+import type {
+  ActivityHistory,
+  CallerItemUsageSummary,
+  FetchSummary,
+} from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { toCallerAndItemKey } from '../../operations/activity/fetch-query.ts'
 import type { HtmlMarkup } from '../code-block.ts'
@@ -15,7 +19,7 @@ import {
   renderItemLink,
 } from './console-page.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
-import { CALLERS_NOT_RECORDED_NOTICE } from './usage-page.ts'
+import { CALLERS_NOT_RECORDED_NOTICE, METADATA_ONLY_NOTE } from './usage-page.ts'
 
 const MAX_ROWS = 50
 /** The time of a request that is served from memory is recorded to the minute. */
@@ -40,7 +44,7 @@ ${requests || (rejections.length === 0 && renderEmptyState('No request is record
 /** A section with the version lists and versions that a caller got. False if there are none. */
 export function renderRecentRequests(context: ConsolePageContext, history: ActivityHistory, name: string): HtmlContent {
   const [fetches, lists] = [history.fetches.filter(isBy(name)), new Set(history.lists.filter(isBy(name)))]
-  const rows = sortActivityByLatestRequest([...fetches, ...lists])
+  const rows = sortActivityByLatestRequest<FetchSummary>([...fetches, ...lists])
   if (rows.length === 0) return false
   const attemptsOf = Map.groupBy([...fetches, ...(history.failedDownloads ?? [])], toCallerAndItemKey)
   const isUnused = (row: CallerItemUsageSummary) =>
@@ -49,14 +53,22 @@ export function renderRecentRequests(context: ConsolePageContext, history: Activ
   const shown = rows.slice(0, MAX_ROWS)
   const list = renderHtmlTable('Served requests, the most recent first', shown, [
     { title: 'Item', cell: ({ item }) => renderItemLink(context, item) },
-    { title: 'Request', cell: (row) => (lists.has(row) ? listRequest(row, { isUnused: isUnused(row) }) : 'Fetch') },
+    {
+      title: 'Request',
+      cell: (row) => (lists.has(row) ? listRequest(row, { isUnused: isUnused(row) }) : fetchRequest(row)),
+    },
     { title: 'Caller', cell: ({ caller, project }) => renderCallerLink(project === name ? caller : project || caller) },
     { title: 'When', style: 'short', cell: ({ lastAt }) => formatDayAndTime(lastAt, context.now) },
   ])
   const content = html`${list}
+${shown.some(({ isMetadataOnly }) => isMetadataOnly) && METADATA_ONLY_NOTE}
 ${shown.some(isUnused) && unusedListNote()}
 ${rows.length > shown.length && html`<div class="pager"><a href="${buildConsoleUrl('usage', { caller: name })}">Show all fetches</a></div>`}`
   return renderSection('Served requests', name, content)
+}
+
+function fetchRequest({ isMetadataOnly }: FetchSummary): string {
+  return isMetadataOnly ? 'Metadata only' : 'Fetch'
 }
 
 function listRequest({ item, hidden }: CallerItemUsageSummary, { isUnused }: { isUnused: boolean }): HtmlMarkup {

@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import prettyBytes from 'pretty-bytes'
 import type { PurgeResult } from '../../../admin-api/changes.ts'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
+import { labelLastUse } from '../../../admin-api/last-use.ts'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryFromGitSource } from '../../../terraform/protocol/repository-address.ts'
@@ -20,6 +21,7 @@ import {
 } from './console-page.ts'
 import { formatArchiveCount, type ItemAction } from './item-action.ts'
 import { findItemFetches } from './item-usage.ts'
+import { formatCallerCount } from './usage-page.ts'
 
 /** In a fleet, the records of only copies are in the bucket. */
 const CHECK_MS = 5_000
@@ -94,18 +96,17 @@ async function hasOnlyCopy(
 async function describeUsage(
   context: ConsolePageContext,
   subject: ConsoleItem,
-  { items, hits, lastUsedAt }: CatalogEntry,
+  { items, hits, lastUsedAt, lastUsedBy }: CatalogEntry,
 ): Promise<HtmlContent[]> {
   const ago = (time: number | string) => formatRelativeTime(time, context.now).toLowerCase()
   const { history, failure } = await readConsoleActivityOrEmpty(context)
   const versions = new Set(items.map(({ name }) => stripPlatformFromName(name).toLowerCase()))
   const fetches = findItemFetches(history, subject).fetches.filter(({ item }) => versions.has(item.toLowerCase()))
-  const callers = new Set(fetches.map(({ caller, project }) => project ?? caller))
   const [latest] = fetches
   return [
-    hits > 0 && `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${ago(lastUsedAt)}.`,
-    latest &&
-      `${formatCountWithNoun(callers.size, 'caller')} fetched them, most recently ${ago(latest.lastFetchedAt)}.`,
+    hits > 0 &&
+      `Clients downloaded them ${formatCountWithNoun(hits, 'time')}. They were last used ${labelLastUse(ago(lastUsedAt), lastUsedBy)}.`,
+    latest && `${formatCallerCount(fetches)} fetched them, most recently ${ago(latest.lastFetchedAt)}.`,
     failure && 'The history cannot be read, so it is unknown who fetched them.',
     describeCatalogUsageLag(context.catalog),
   ]

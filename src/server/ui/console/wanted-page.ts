@@ -38,7 +38,8 @@ const TRANSFER_STEPS = [
   },
   { caption: '3. At this mirror', code: 'terramirror import wanted.tar' },
 ]
-const SEALED_LIMITS = html`<p>This list can be incomplete. If this mirror has an item, but not the version or git tag that a plain <code>init</code> needs, the client never says which it needed. <code>terramirror exec -- terraform init</code> reports it.</p>`
+const SEALED_LIMITS = html`<p>This list can be incomplete. If this mirror has an item, but not the version or git tag that a plain <code>init</code> needs, the client never says which it needed. <code>terramirror exec -- terraform init</code> reports it.</p>
+<p>Jobs that share a token or an IP address are one caller. If one of them fails and another then fetches a version of the same item, the failure is not shown here. A fetch through <code>exec</code> or a sidecar also hides the failures of the next 10 minutes.</p>`
 
 /** What callers needed and the mirror does not have. */
 export async function renderWantedListPage(context: ConsolePageContext): Promise<RenderedConsolePage> {
@@ -99,10 +100,13 @@ function renderLine({ line, isGuess }: WantedItem): HtmlMarkup {
 
 function renderUnfetched(context: ConsolePageContext, items: readonly UnfetchedItem[]): HtmlContent {
   if (items.length === 0) return false
-  const table = renderHtmlTable('Version lists that led to no fetch', items, [
+  // Both lists of this page share one cursor, so these keys must differ from every line.
+  const page = paginateRows(items, context.url, ({ address }) => `listed ${address}`)
+  const pager = renderPager(context.url, formatCountWithNoun(items.length, 'item'), page, '#possibly-missing')
+  const table = renderHtmlTable('Version lists that led to no fetch', page.rows, [
     { title: 'Item', cell: ({ address }) => renderItemLink(context, address) },
     { title: 'Listed by', cell: ({ callers }) => renderCallerLinks(callers) },
     { title: 'Last', style: 'short', cell: ({ lastRequestedAt }) => formatDayAndTime(lastRequestedAt, context.now) },
   ])
-  return html`<p>In the last 7 days, these callers listed an item’s versions and then fetched none. Ask them whether they need another version.</p>${table}`
+  return html`<p>In the last 7 days, these callers listed an item’s versions and then fetched none. Ask them whether they need another version. A row disappears when an import adds to its item.</p>${table}${pager}`
 }

@@ -16,20 +16,25 @@ function requestAt(minute: number, project = 'acme/shop') {
 
 const downloaded = (minute: number): Batch => ({ fetches: [requestAt(minute)] })
 const chose = (minute: number): Batch => ({
-  fetches: [{ ...requestAt(minute), unconfirmed: { since: minute * MINUTE_MS } }],
+  fetches: [{ ...requestAt(minute), unconfirmed: { since: minute * MINUTE_MS }, isMetadataOnly: true }],
 })
 const failed = (start: number, end = start, project?: string): Batch => ({
   failedDownloads: [{ ...requestAt(end, project), firstAt: start * MINUTE_MS }],
 })
 
-/** Stores and reads the history after each batch, as a fleet does. Returns the minute of the last fetch. */
-function findLastFetch(batches: readonly Batch[]): number | undefined {
+/** Stores and reads the history after each batch, as a fleet does. */
+function replay(batches: readonly Batch[]): ActivityHistory {
   let history = new ActivityLog().toHistory()
   for (const batch of batches) {
     const stored = JSON.stringify(new ActivityLog().add(history).add(batch).toHistory())
     history = upgradeStoredActivity(storedActivitySchema.parse(JSON.parse(stored)))
   }
-  return history.fetches.map(({ lastAt }) => lastAt / MINUTE_MS)[0]
+  return history
+}
+
+/** The minute of the last fetch. */
+function findLastFetch(batches: readonly Batch[]): number | undefined {
+  return replay(batches).fetches.map(({ lastAt }) => lastAt / MINUTE_MS)[0]
 }
 
 function listOrders<T>(items: readonly T[]): T[][] {
@@ -50,6 +55,27 @@ test.each<[string, Batch[], number | undefined]>([
   ["another project's failure", [chose(10), failed(10, 10, 'acme/other')], 10],
 ])('the last fetch after %s is right, in whichever order replicas save', (_, batches, expected) => {
   for (const order of listOrders(batches)) expect(findLastFetch(order), JSON.stringify(order)).toBe(expected)
+})
+
+test.each<[string, Batch[], boolean]>([
+  ['one request', [chose(10)], true],
+  ['requests that have settled', [chose(1), chose(2_000), chose(4_000)], true],
+  ['an earlier request and a failed download', [chose(5), chose(10), failed(10)], true],
+  ['a download', [chose(10), downloaded(10)], false],
+  ['a download and requests on later days', [chose(1), downloaded(1), chose(2_000), chose(4_000)], false],
+  ['a download and a later failure', [downloaded(1), chose(10), failed(10)], false],
+])('"metadata only" is right after %s, in whichever order replicas save', (_, batches, expected) => {
+  for (const order of listOrders(batches))
+    expect(replay(order).fetches.map(({ isMetadataOnly = false }) => isMetadataOnly)).toEqual([expected])
+})
+
+test('an entry of an older release is metadata only if it was never confirmed', () => {
+  const fetches = [{ since: 0 }, { since: 1, previousAt: 0 }, undefined].map((unconfirmed) => ({
+    ...requestAt(1),
+    unconfirmed,
+  }))
+  const upgraded = upgradeStoredActivity({ hours: [], rejections: [], fetches })
+  expect(upgraded.fetches.map(({ isMetadataOnly }) => isMetadataOnly)).toEqual([true, undefined, undefined])
 })
 
 test('a flood of failed downloads does not grow the history, or bring back a withdrawn fetch', () => {
