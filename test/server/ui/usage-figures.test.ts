@@ -34,7 +34,7 @@ test('a caller is "metadata only" in the API, the command, the console and the C
   await testbed.origin.publish({ provider: 'acme/looked', version: '1.0.0', platforms: [LINUX] })
   const { open, cookie } = await signInToConsole(mirror, await readAdminToken(mirror))
   const readLabels = async () => {
-    const pages = ['usage', 'usage?group=version', 'caller?name=127.0.0.1', 'item?q=acme/looked+1.0.0']
+    const pages = ['usage', 'usage?group=version', 'caller?name=127.0.0.1', `item?q=${REGISTRY_HOST}/acme/looked+1.0.0`]
     const texts = await Promise.all(pages.map(async (page) => (await open(page)).text))
     const csv = await requestAdmin(mirror, '//console/usage-csv', { token: null, headers: { cookie } })
     return [
