@@ -223,7 +223,9 @@ describe('console search', () => {
 
   test('lists all matches of an ambiguous search, and queries no origin', async () => {
     const before = origin.requests.length
-    expect((await search('acme/shop')).text).toMatch(/^ Search .* Callers .* acme\/shop .* acme\/widget 4\.1\.0 Fetch/)
+    expect((await search('acme/shop')).text).toMatch(
+      /^ Search .* Callers .* acme\/shop .* acme\/widget 4\.1\.0 Metadata only/,
+    )
     expect((await search('acme/payments')).text).toMatch(/Nothing matches .* If you mean the provider/)
     expect((await search('acme/net')).text).toMatch(/^ Search .* Items .*acme\/net\/aws/)
     expect((await search('WIDG')).text).toMatch(/Items .*acme\/widget/)
