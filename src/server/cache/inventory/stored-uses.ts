@@ -14,7 +14,7 @@ export interface RecordedItemUsage {
 export const StoredUseRows = z.array(z.tuple([z.string(), z.number(), z.number()]))
 type StoredUseRows = z.infer<typeof StoredUseRows>
 
-/** The indexes of the rows that each operation used last. They are separate, because older releases reject longer rows. */
+/** The indexes of the rows that each operation used last. Kept apart, because older releases reject longer rows. */
 export const StoredUseOperations = z.record(z.string(), z.array(z.number())).optional()
 type StoredUseOperations = z.infer<typeof StoredUseOperations>
 
