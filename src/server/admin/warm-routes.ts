@@ -189,7 +189,7 @@ function warnIfEmpty(items: number): { warnings?: string[] } {
 }
 
 /** Undefined if the request is empty. */
-function describeWarm({ providers, modules, lockFiles, configuration }: WarmRequest): string | undefined {
+export function describeWarm({ providers, modules, lockFiles, configuration }: WarmRequest): string | undefined {
   const files = Object.keys(configuration).length
   const parts = [
     providers.length > 0 && pluralize(providers.length, 'provider'),

@@ -1,6 +1,6 @@
 import { formatBanNotice } from '../../terraform/protocol/ban-reason.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import { isViolationEnforced, type PolicyViolation } from './policy.ts'
+import { isAboutAddress, isViolationEnforced, type PolicyViolation } from './policy.ts'
 
 /** Decides which reasons of bans a caller may read. */
 
@@ -45,8 +45,4 @@ export function listBanNotices(
 
 function hasReason(violation: PolicyViolation): violation is DisclosedBan {
   return violation.banReason !== undefined
-}
-
-function isAboutAddress({ rule }: PolicyViolation): boolean {
-  return rule === 'providers' || rule === 'modules' || rule === 'git' || rule === 'programs'
 }

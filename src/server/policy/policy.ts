@@ -84,6 +84,10 @@ export function isViolationEnforced({ enforced }: PolicyViolation): boolean {
   return enforced
 }
 
+export function isAboutAddress({ rule }: PolicyViolation): boolean {
+  return rule === 'providers' || rule === 'modules' || rule === 'git' || rule === 'programs'
+}
+
 /** A version's release date and signers. An unknown value violates no rule. */
 export interface VersionDateAndSigners {
   readonly version: Version

@@ -452,6 +452,7 @@ describe('console actions', () => {
   test('a running job can be canceled from the console', async () => {
     using _ = origin.fault({ kind: 'archive' }, { hang: true })
     const { location = '' } = (await writer.post('warm', { text: 'acme/widget 6.0.0' })).headers
+    expect((await writer.open('audit?action=warm')).text).toContain('Started warming 1 provider')
     await writer.post('cancel', { id: location.slice('job?id='.length) })
     await expect.poll(async () => (await writer.open(location)).text).toContain('Result Cancelled')
   })

@@ -45,6 +45,10 @@ test.runIf(hasPrograms('git'))('a refresh and the item page say that the host ha
   }
   expect(await readItemPage()).toMatch(/its origin deleted 1 release tag.*The origin deleted this tag/)
   expect((await runAdminCommand(mirror, 'refresh', name)).stdout).toContain('Clients still get its cached commit')
+  expect(await runAdminCommand(mirror, 'refresh', name, 'v1.0.0')).toMatchObject({
+    code: 0,
+    stdout: expect.stringContaining('deleted at its origin'),
+  })
   expect(await testbed.clone(mirror, 'net', 'v1.0.0')).toBe('# one')
 
   repository.git('tag', 'v1.0.0')

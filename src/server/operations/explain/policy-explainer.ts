@@ -15,10 +15,10 @@ import type { CursorPage } from '../../cache/cursor-page.ts'
 import { createInternalRequestContext, type RequestContext } from '../../mirror/request-context.ts'
 import { getVersionsFromCachedList } from '../../mirror/version-list-cache.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
-import { formatPolicyViolation, type PolicyViolation } from '../../policy/policy.ts'
+import { formatPolicyViolation, isAboutAddress, type PolicyViolation } from '../../policy/policy.ts'
 import { formatNewestVersions } from '../kinds/explain-findings.ts'
 import type { OperationsByItemKind } from '../kinds/kind.ts'
-import { addNamedPolicies, isAboutAddress, type NamedPolicyViolations, violationToFinding } from './policy-findings.ts'
+import { addNamedPolicies, type NamedPolicyViolations, violationToFinding } from './policy-findings.ts'
 
 export interface PolicyExplainerParts {
   /** The current view of each named policy, and under `undefined` that of the global policy. */

@@ -1,18 +1,18 @@
 import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
 import { listFirst } from '../../../base/list-first.ts'
-import { formatPolicyViolation, isViolationEnforced, type PolicyViolation } from '../../policy/policy.ts'
+import {
+  formatPolicyViolation,
+  isAboutAddress,
+  isViolationEnforced,
+  type PolicyViolation,
+} from '../../policy/policy.ts'
 
 const MAX_NAMED_POLICIES = 10
-const ADDRESS_RULES: readonly PolicyViolation['rule'][] = ['providers', 'modules', 'git', 'programs']
 
 /** What one named policy has against an item, without the violations of the global policy. */
 export interface NamedPolicyViolations {
   readonly policy: string
   readonly violations: readonly PolicyViolation[]
-}
-
-export function isAboutAddress({ rule }: PolicyViolation): boolean {
-  return ADDRESS_RULES.includes(rule)
 }
 
 /** `versions` names the versions that have this violation. */

@@ -8,6 +8,7 @@ import {
   getVersionOfCatalogItem,
 } from '../../operations/catalog/catalog-entry.ts'
 import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
+import { formatLastUse } from '../catalog/last-use.ts'
 import type { HtmlMarkup } from '../code-block.ts'
 import {
   type HtmlContent,
@@ -18,7 +19,7 @@ import {
   renderSection,
   renderStatusBadge,
 } from '../elements.ts'
-import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatCountWithNoun } from '../format.ts'
 import { type ConsoleItem, isAboutItem, readConsoleItemFromForm } from './console-item.ts'
 import {
   buildConsoleUrl,
@@ -122,7 +123,7 @@ function archives(context: ConsolePageContext, { kind, address, version, cached 
         listsVersions ? html`<a href="${buildConsoleUrl('item', { q: `${address} ${label}` })}">${label}</a>` : label,
     },
     { title: 'Pinned', cell: ({ items }) => items.some((item) => catalog.isPinned(item)) && 'Pinned' },
-    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
+    { title: 'Last used', style: 'short', cell: (row) => formatLastUse(row, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
     { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])

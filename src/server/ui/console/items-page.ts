@@ -4,6 +4,7 @@ import { type CatalogQuery, OPERATOR_CATALOG_PERMISSIONS } from '../../operation
 import type { CatalogEntry } from '../../operations/catalog/catalog-entry.ts'
 import { CATALOG_KINDS, CATALOG_SECTIONS } from '../catalog/catalog-page-context.ts'
 import { renderBucketFailureNotice } from '../catalog/fleet-lag.ts'
+import { formatLastUse } from '../catalog/last-use.ts'
 import {
   CACHE_LOADING_NOTICE,
   CATALOG_INCOMPLETE_NOTICE,
@@ -19,7 +20,7 @@ import {
   renderPager,
   updateQueryString,
 } from '../elements.ts'
-import { formatCountWithNoun, formatRelativeTime } from '../format.ts'
+import { formatCountWithNoun } from '../format.ts'
 import { buildConsoleUrl, type ConsolePageContext, type RenderedConsolePage } from './console-page.ts'
 import { renderDownloadsNote } from './item-usage.ts'
 
@@ -46,7 +47,7 @@ export async function renderItemListPage(context: ConsolePageContext): Promise<R
     },
     kind !== 'repository' && CATALOG_NEWEST_VERSION_COLUMN,
     { title: 'Pinned', style: 'short', cell: (row) => describePins(context, row) },
-    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatRelativeTime(lastUsedAt, now) },
+    { title: 'Last used', style: 'short', cell: (row) => formatLastUse(row, now) },
     { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
     { title: 'Size', style: 'number', cell: ({ size }) => prettyBytes(size) },
   ])

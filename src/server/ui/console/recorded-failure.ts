@@ -98,6 +98,6 @@ function findConfirmedAt(topic: 'origin' | 'release', findings: Explanation['fin
   return Date.parse(finding?.at ?? '')
 }
 
-function isChange({ verdict }: DeepReadonly<ExplainFinding>): boolean {
-  return verdict === 'changed'
+function isChange({ verdict, code }: DeepReadonly<ExplainFinding>): boolean {
+  return verdict === 'changed' && code === 'RELEASE_CHANGED'
 }

@@ -71,7 +71,7 @@ async function wasCachedSince(
   { kind, address, cached }: ConsoleItem,
 ): Promise<boolean> {
   const { code, constraint, lastAt } = rejection
-  // A sealed mirror did not have the item then, so its presence is proof. An import keeps the times of its export.
+  // A sealed mirror did not have the item then, so its presence is proof.
   const isNew = ({ cachedAt }: { cachedAt: number }) => code === 'NOT_CACHED' || cachedAt > lastAt
   const items = cached.items.filter(isCatalogItemCached).filter(isNew)
   if (kind !== 'repository') return items.some((item) => isNeeded(item, rejection))

@@ -3,6 +3,7 @@ import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { findWarmPlanFailure } from '../../../admin-api/job-failure.ts'
 import type { WarmDryRunResponse } from '../../../admin-api/warm.ts'
+import { describeWarm } from '../../admin/warm-routes.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { type HtmlContent, renderErrorNotice, renderPageHeading } from '../elements.ts'
 import { formatCountWithNoun } from '../format.ts'
@@ -36,7 +37,7 @@ export const warmCacheConsoleAction: ConsoleAction = {
   },
   async run({ operations }, form, change) {
     const request = readWarmForm(form)
-    await change.begin('pasted text', { platforms: request.platforms })
+    await change.begin(describeWarm(request) ?? 'nothing', { platforms: request.platforms })
     const { id } = await operations.warm.start({ ...request, strict: true }, change)
     change.target += TARGET_WORDS.job + id
     return buildConsoleUrl('job', { id })
