@@ -120,7 +120,7 @@ describe('explain with a request ID', () => {
     ['requestId=0b7c6c1e-5d2a-4f39-9a41-7e3d2c8f6b10', 404, 'Search the log'],
     ['requestId=', 404, 'has no request'],
     [`requestId=1&address=${WIDGET}`, 400, 'cannot be combined'],
-    ['policy=red', 400, 'address: is required'],
+    ['policy=red', 400, 'query.address: missing'],
   ])('says what is wrong with %s', async (query, status, problem) => {
     expect(await requestAdmin(mirror, `/explain?${query}`)).toMatchObject({
       status,

@@ -18,6 +18,7 @@ function createRepositories(respond: () => AsyncIterable<Uint8Array>): GitReposi
     gitStore: { has: async () => true, serveUploadPack: async () => respond() },
     space: { use: (_: unknown, work: () => unknown) => work() },
     source: { isLive: false },
+    usage: { of: () => ({ hits: 0 }), touch: () => undefined },
     updates: { last: () => undefined },
     isAllowed: () => true,
   })
