@@ -73,7 +73,7 @@ function formatRejection({ name, message, requestId }: RejectedMirrorRequest, { 
   const needed = requirements.filter(({ address }) => getWarmListLineAddress(address) === name)
   const files = new Set(needed.flatMap(({ places = [] }) => places.map((file) => relative('.', file))))
   const where = files.size > 0 && `required by ${abridge([...files], ', ')}`
-  return [message, requestId && `request ${requestId}`, where].filter(Boolean).join(', ')
+  return [message.replace(/\.$/, ''), requestId && `request ${requestId}`, where].filter(Boolean).join(', ')
 }
 
 /** Whether an explanation, or the reason for a bypass, already has the error code or the message of this rejection. */

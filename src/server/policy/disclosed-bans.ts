@@ -1,6 +1,7 @@
 import { formatBanNotice } from '../../terraform/protocol/ban-reason.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
-import { isAboutAddress, isViolationEnforced, type PolicyViolation } from './policy.ts'
+import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
+import { isAboutAddress, isViolationEnforced, type PolicyViolation, type VersionPolicyRule } from './policy.ts'
 
 /** Decides which reasons of bans a caller may read. */
 
@@ -24,16 +25,24 @@ export function findDisclosedBanOfRequest(violations: readonly PolicyViolation[]
   return isAddressSecret ? undefined : enforced.find(hasReason)
 }
 
-/** One line for each reason that keeps a version out of a list. The versions are ascending. */
+/** One line for each reason that keeps a version out of a list, or that one of `rules` has. The versions ascend. */
 export function listBanNotices(
   address: string,
   violations: ReadonlyMap<Version, readonly PolicyViolation[]>,
+  rules: readonly VersionPolicyRule[],
 ): string[] {
   const banned = [...violations].flatMap(([version, each]) => {
     const ban = findDisclosedBan(each)
     return ban === undefined ? [] : { version, reason: ban.banReason }
   })
-  return [...Map.groupBy(banned, ({ reason }) => reason)].map(([reason, group]) => {
+  const byReason = Map.groupBy(banned, ({ reason }) => reason)
+  const ofRules = rules
+    .filter(({ reason = '' }) => !byReason.has(reason))
+    .map(
+      ({ constraint, reason }) =>
+        `${address} must satisfy "${formatVersionConstraint(constraint)}" at this mirror: ${reason}`,
+    )
+  const ofVersions = [...byReason].map(([reason, group]) => {
     const newest = group
       .slice(-MAX_NAMED_VERSIONS)
       .map(({ version }) => version)
@@ -41,6 +50,7 @@ export function listBanNotices(
     const more = group.length - newest.length
     return formatBanNotice(`${address} ${newest.join(', ')}${more > 0 ? ` (and ${more} older)` : ''}`, reason)
   })
+  return [...ofVersions, ...new Set(ofRules)]
 }
 
 function hasReason(violation: PolicyViolation): violation is DisclosedBan {

@@ -13,7 +13,7 @@ const HOST = 'registry.example.test'
 const [NET, DNS] = [`${HOST}/acme/net`, `${HOST}/acme/dns`]
 const knownErrors = await readKnownErrors(await InstalledManual.open(PROJECT_ROOT_URL))
 const addresses = [NET, DNS, `${NET}/aws`, `${HOST}/acme/tampered`, 'git::https://other.example.test/git/acme/dns']
-const parse = (text: string) => parseClientErrors(text, { addresses, knownErrors })
+const parse = (text: string) => parseClientErrors(text, { addresses, hosts: [HOST], knownErrors })
 const noMatch = (address: string, constraint: string) =>
   `Error: Failed to resolve provider packages Could not resolve provider ${address}: no available releases match the given constraints ${constraint} To see which modules`
 
@@ -26,7 +26,13 @@ test('every message and code on the troubleshooting page leads to a row that quo
 })
 
 test('a constraint is read wherever its lines wrap, and whatever a CI system puts before them', () => {
-  const prefixes = ['│ ', '2026-11-26T09:41:07.1234567Z │ ', '09:41:07.123 STDERR [live/prod/net] terraform: │ ', '']
+  const prefixes = [
+    '│ ',
+    '2026-11-26T09:41:07.1234567Z │ ',
+    '09:41:07.123 STDERR [live/prod/net] terraform: │ ',
+    'plan (prod, eu-west-1)\tRun terraform init\t2026-11-26T09:41:07.1234567Z │ ',
+    '',
+  ]
   const constraints = ['1.1.0', '~> 5.0', '>= 1.2.0, != 1.4.0-rc1, < 2.0.0']
   const widths = fc.integer({ min: 10, max: 80 })
   const isRead = (prefix: string, constraint: string, width: number) => {
@@ -42,6 +48,12 @@ test('each error of an output keeps its own item and constraint, and a repeated 
     { addresses: [NET], constraint: '1.0.0' },
     { addresses: [DNS], constraint: '~> 2.0' },
   ])
+})
+
+test('an error keeps its own item if that is unknown, whatever follows it without a box', () => {
+  const unknown = `${HOST}/acme/unknown`
+  const log = `${noMatch(unknown, '1.1.0')} Initializing the backend... - Installed ${NET} v1.0.0 Warning: Incomplete lock file information for providers`
+  expect(parse(log)).toMatchObject([{ addresses: [unknown], constraint: '1.1.0' }])
 })
 
 test('the text that replaces a paste in the URL means the same', () => {

@@ -64,7 +64,7 @@ describe('a version that a policy hides', () => {
   test('is not the cause if the caller saw another version in the range', async () => {
     await mirror.reload(configWith({ policy: ban('!= 1.1.0') }))
     await listAsBothTeams()
-    expect(await paste('~> 1.0')).toContain('The history has no version list that lacked it')
+    expect(await paste('~> 1.0')).toMatch(/Resolved: the mirror offers \S+ 1.0.0 now/)
     expect(await paste('>= 2.0.0, < 1.0.0')).toContain('which no version can satisfy. The mirror is not the cause.')
   })
 
@@ -77,6 +77,32 @@ describe('a version that a policy hides', () => {
     const text = await paste('~> 2.0')
     expect(text).toMatch(/2.1.0 and 2.0.0 hidden from red .*It was hidden by policies.red.versions. Resolved/)
     expect(text).toMatch(/Other rejections .*VERSION_NOT_FOUND .*Resolved: that rule no longer hides it/)
+  })
+
+  test.each([
+    ['its policy is renamed', { policies: { rose: { providers: {}, ...ban('!= 2.1.0') } }, auth: {} }, 'rose.versions'],
+    ['the whole provider is banned', configWith({ policy: { providers: { exclude: [WIDGET] } } }), 'policy.providers'],
+  ])('is not resolved if %s', async (_, config, rule) => {
+    await mirror.reload(configWith({ red: ban('!= 2.1.0') }))
+    await listAsBothTeams()
+    await mirror.reload(config)
+    const [cause] = (await paste('2.1.0')).split('Other rejections')
+    expect(cause).toMatch(new RegExp(`still hidden by “\\S*${rule}”`))
+    expect(cause).not.toContain('Resolved')
+  })
+
+  test('is resolved after the caller has listed it', async () => {
+    await listAsBothTeams()
+    expect(await paste('1.1.0')).toMatch(/Resolved: the mirror offers \S+ 1.1.0 now/)
+  })
+
+  test('is explained without a history of callers', async () => {
+    await using anonymous = await startMirror({
+      origin,
+      config: { policy: ban('!= 1.1.0'), history: { callers: false } },
+    })
+    await anonymous.index(WIDGET)
+    expect(await paste('1.1.0', anonymous)).toContain('It is hidden by policy.versions')
   })
 
   test('from one team says so on its page and in explain, where a team without the item is only listed', async () => {
@@ -99,10 +125,8 @@ describe('explain with a request ID', () => {
     const path = `/v1/providers/${WIDGET}/1.0.0/download/linux/amd64`
     const { request_id: id } = (await mirror.request(path, withTestToken('red'))).json()
     const explained = await run(mirror, 'explain', id.toUpperCase())
-    expect(explained).toMatch(
-      /failed with VERSION_NOT_FOUND: it is hidden by policies.red.versions.* Now: .* is hidden by/,
-    )
-    expect(explained).toContain('It came from red.')
+    expect(explained).toMatch(/failed with VERSION_NOT_FOUND: it is hidden by policies.red.versions/)
+    expect(explained).toContain('The caller was red.')
   })
 
   test('gives the true cause where a policy keeps it from the caller', async () => {
@@ -118,7 +142,7 @@ describe('explain with a request ID', () => {
 
   test.each([
     ['requestId=0b7c6c1e-5d2a-4f39-9a41-7e3d2c8f6b10', 404, 'Search the log'],
-    ['requestId=', 404, 'has no request'],
+    ['requestId=', 400, 'requestId'],
     [`requestId=1&address=${WIDGET}`, 400, 'cannot be combined'],
     ['policy=red', 400, 'query.address: missing'],
   ])('says what is wrong with %s', async (query, status, problem) => {
@@ -150,7 +174,9 @@ describe('an old rejection', () => {
     expect(await findResolved()).toEqual([false, false, false])
     for (const version of ['1.0.0', '1.1.0']) await transfer(version)
     expect(await findResolved()).toEqual([true, false, false])
+    expect(await paste('~> 2.0', sealed)).toMatch(/knows no such version.*terramirror warm/)
     await transfer('2.1.0')
+    expect(await paste('~> 2.0', sealed)).toMatch(/Resolved: the mirror offers \S+ 2.1.0 now/)
     expect(await findResolved()).toEqual([true, false, true])
   })
 

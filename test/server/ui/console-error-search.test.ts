@@ -147,11 +147,28 @@ describe('searching the console for an error', () => {
     'oauth2:SECRET@host.test/x.git',
     'TF_TOKEN_mirror=SECRET',
     'Authorization: Bearer SECRET',
+    'Authorization Bearer SECRET',
     `SECRET${'a-_1'.repeat(8)}`,
     `SECRET${'漢'.repeat(250)}`,
   ])('nothing of %s that could be a secret is repeated', async (pasted) => {
     const { status, url, html } = await search(pasted)
     expect([status, `${url} ${html}`.includes('SECRET')]).toEqual([200, false])
+  })
+
+  test('a token in the form of a request ID does not reach the URL', async () => {
+    const token = '6f1d2c3b-aaaa-4bbb-8ccc-1234567890ab'
+    expect((await search(`export TOKEN=${token} ${getOutput('tofu host down')}`)).url).not.toContain(token)
+  })
+
+  test('an error is found before a long end of its log', async () => {
+    const log = getOutput('tofu host down') + 'cleaning up\n'.repeat(6_000)
+    expect(await findRejections(log)).toEqual(['acme/down UPSTREAM_STATUS'])
+  })
+
+  test('a request ID does not hide the errors about other items', async () => {
+    const { request_id: id } = (await mirror.index('acme/gone')).json()
+    const pasted = `${getOutput('terraform host tampered')} (PROVIDER_NOT_FOUND, request ${id})`
+    expect((await search(pasted)).text).toMatch(/acme\/gone .* Cause .*acme\/tampered 1.0.0 .*CHECKSUM_MISMATCH/)
   })
 
   test('the message of a sidecar leads to the rejection at its parent, which does not know its request ID', async () => {
@@ -180,6 +197,7 @@ describe('searching the console for an error', () => {
     const isFound = (address: string, before: string, after: string) =>
       parseClientErrors(`${before} ${address}: ${after}`, {
         addresses: known,
+        hosts: [],
         knownErrors: [],
       })[0]?.addresses.join() === address
     fc.assert(fc.property(fc.constantFrom(...known), noise, noise, isFound), { seed: 1, numRuns: 500 })

@@ -116,7 +116,9 @@ export class PolicyFilter implements CallerPolicyFilter {
       )
     }
     if (visible.length === 0) this.#rejectEmptyList(item, violationsByVersion)
-    notices.push(...listBanNotices(formatItemAddress(item), violationsByVersion))
+    // An export leaves out the banned versions, so a sealed mirror has only their rules.
+    const unlisted = this.#parts.sources.isSealed(item.address.hostname) ? this.listDisclosedVersionRules(item) : []
+    notices.push(...listBanNotices(formatItemAddress(item), violationsByVersion, unlisted))
     const value = listing.filter(result.value, new Set(visible), notices)
     const filtered = { ...result, value, hidden: describeHiddenVersions(violationsByVersion) }
     if (isCurrent === undefined || !isFullyChecked || addressViolations.length > 0) return filtered

@@ -1,5 +1,6 @@
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
+import { endSentence } from '../../../base/end-sentence.ts'
 import { hasErrorCode, MirrorError } from '../../../base/errors.ts'
 import { hasGitSourcePrefix } from '../../../terraform/protocol/repository-address.ts'
 import type { ActivityHistory, RejectedRequestSummary } from '../activity/activity-history.ts'
@@ -21,6 +22,11 @@ export function findHidingRule({ rule, message }: Pick<RejectedRequestSummary, '
   return rule === undefined ? undefined : /hidden by (\S+):/.exec(message)?.[1]
 }
 
+/** Undefined for a setting of the global policy, and for an imported ban. */
+export function findPolicyOfRule(rule: string): string | undefined {
+  return /^policies\.(.+)\.\w+$/.exec(rule)?.[1]
+}
+
 /**
  * Explains why a request failed, and then the present state of its item for that caller.
  * @throws MirrorError `ITEM_NOT_FOUND`, or any error of `explain`
@@ -37,15 +43,17 @@ export async function explainRejectedRequest(
     throw new MirrorError('ITEM_NOT_FOUND', message, { item: 'request' })
   }
   const { item, message, code } = rejection
-  const cause = `The request failed with ${code}: ${message.replace(/\.$/, '')}.`
+  const cause = endSentence(`The request failed with ${code}: ${message}`)
   const finding = describeRequest(rejection, id)
   if (item === '') return { address: '', version: null, summary: cause, findings: [finding] }
-  const now = await explainUnderRule(getRequestedName(rejection), findHidingRule(rejection), explain)
-  return { ...now, summary: `${cause} Now: ${now.summary}`, findings: [finding, ...now.findings] }
+  const rule = findHidingRule(rejection)
+  const now = await explainUnderRule(getRequestedName(rejection), rule, explain)
+  const isUnchanged = rule !== undefined && now.findings.some((each) => each.rule === rule && !each.isPartial)
+  return { ...now, summary: isUnchanged ? cause : `${cause} Now: ${now.summary}`, findings: [finding, ...now.findings] }
 }
 
 /** The item of a rejected request, with the ref that `exec` needed of a repository. */
-export function getRequestedName({ item, constraint }: RejectedRequestSummary): string {
+function getRequestedName({ item, constraint }: RejectedRequestSummary): string {
   return hasGitSourcePrefix(item) && constraint !== undefined ? `${item} ${constraint}` : item
 }
 
@@ -56,7 +64,7 @@ export async function explainUnderRule(
   explain: ExplainItem,
 ): Promise<Explanation> {
   const [address = '', version] = name.split(' ')
-  const [, policy] = /^policies\.(.+)\.\w+$/.exec(rule ?? '') ?? []
+  const policy = findPolicyOfRule(rule ?? '')
   try {
     return await explain(address, version, policy)
   } catch (error) {
@@ -69,7 +77,7 @@ export async function explainUnderRule(
 function describeRequest(rejection: RejectedRequestSummary, id: string): ExplainFinding {
   const { caller, project, token, code, lastAt, requestId } = rejection
   const sentences = [
-    `It came from ${project || caller || 'a caller that is not recorded'}.`,
+    `The caller was ${project || caller || 'not recorded'}.`,
     token && `Its token: ${token}.`,
     requestId !== id.toLowerCase() && 'The same request failed again, and its latest time and message are shown.',
   ]

@@ -1,6 +1,7 @@
 import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
 import type { PolicyHiddenItem } from '../../../admin-api/policy.ts'
 import { withEventLoopYields } from '../../../base/concurrency/event-loop.ts'
+import { endSentence } from '../../../base/end-sentence.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import {
   dispatchByItemKind,
@@ -69,7 +70,7 @@ export class PolicyExplainer {
       return {
         address,
         version,
-        summary: `${name} ${describeViolationEffect(enforcedViolation)}.`,
+        summary: endSentence(`${name} ${describeViolationEffect(enforcedViolation)}`),
         findings: [...facts, ...findings],
       }
     }

@@ -1,4 +1,5 @@
 import type { ExplainFinding, ExplainResult } from '../../../admin-api/explain.ts'
+import { endSentence } from '../../../base/end-sentence.ts'
 import { listFirst } from '../../../base/list-first.ts'
 import {
   formatPolicyViolation,
@@ -18,8 +19,14 @@ export interface NamedPolicyViolations {
 /** `versions` names the versions that have this violation. */
 export function violationToFinding(violation: PolicyViolation, versions?: string): ExplainFinding {
   const reason = `${formatPolicyViolation(violation)}${versions === undefined ? '' : ` (${versions})`}`
-  if (!violation.enforced) return { about: 'policy', verdict: 'ok', text: `It would be hidden by ${reason}.` }
-  return { about: 'policy', verdict: 'hidden', text: `${reason}.`, rule: `${violation.policy}.${violation.rule}` }
+  if (!violation.enforced)
+    return { about: 'policy', verdict: 'ok', text: endSentence(`It would be hidden by ${reason}`) }
+  return {
+    about: 'policy',
+    verdict: 'hidden',
+    text: endSentence(reason),
+    rule: `${violation.policy}.${violation.rule}`,
+  }
 }
 
 /**

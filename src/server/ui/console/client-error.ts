@@ -1,3 +1,5 @@
+import { parseOrUndefined } from '../../../base/errors.ts'
+import { formatItemAddress, parseFullItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { findHttpStatusOfCode } from '../../http/responses/error-response.ts'
 import { normalizeAddressForSearch, stripAddressHost } from '../../operations/names/name-query.ts'
 import { findKnownErrors, type KnownError, MAX_PREFIX_WORDS, splitWords, trimPunctuation } from './known-errors.ts'
@@ -5,14 +7,16 @@ import { findKnownErrors, type KnownError, MAX_PREFIX_WORDS, splitWords, trimPun
 /** What is left of a color code, whether or not its escape character was copied. */
 const COLOR_CODE = /\[[\d;]*[mK]/g
 const DIAGNOSTIC_START = /(?=\b(?:Error|Warning):\s)/
-const DIAGNOSTIC_END = '╵'
-const TIMESTAMP = /^[\dT-]*\d\d:\d\d:\d\d/
-const VERSION = /^v?(\d+(?:\.\d+)+(?:[-+][\w.+-]{1,64})?)$/
+/** Without colors, an error has no box, and the next run may follow it. */
+const DIAGNOSTIC_END = /╵|Initializing /
+const TIMESTAMP = /\d\d:\d\d:\d\d/
+const VERSION = /^v?(\d{1,20}(?:\.\d{1,20}){1,4}(?:[-+][\w.+-]{1,64})?)$/
 const OPERATOR = /^(?:[<>!]?=|[<>]|~>)$/
 const PLATFORM = /^(?:darwin|freebsd|linux|netbsd|openbsd|solaris|windows)_[a-z\d]{3,8}$/
 const MAX_SEGMENTS = 32
 const MAX_CLUES_OF_A_KIND = 8
 const MAX_REF_LENGTH = 200
+const MAX_CONSTRAINT_WORDS = 100
 
 /** What one error of Terraform, OpenTofu, git or `exec` reveals about the request that failed. */
 export interface ClientError {
@@ -34,6 +38,8 @@ export interface ClientError {
 /** The names and messages that can be recognized. */
 export interface ClientErrorVocabulary {
   readonly addresses: readonly string[]
+  /** The full address of a provider or module at one of these hosts is recognized even if it is not known. */
+  readonly hosts: readonly string[]
   readonly knownErrors: readonly KnownError[]
 }
 
@@ -53,11 +59,15 @@ export function parseClientErrors(text: string, vocabulary: ClientErrorVocabular
   const hasError = parts.some((part) => part.startsWith('Error:'))
   // The lines before the first error name items that were installed.
   const diagnostics = hasError ? parts.filter((part) => /^(?:Error|Warning):/.test(part)) : parts
-  const findAddresses = createAddressFinder(vocabulary.addresses)
+  const findAddresses = createAddressFinder(vocabulary)
   const errors = [...new Set(diagnostics)].flatMap((diagnostic) => {
     const [inBox = ''] = diagnostic.split(DIAGNOSTIC_END, 1)
     const words = splitWords(hasError ? inBox : diagnostic).filter((word) => !TIMESTAMP.test(word))
     const error = { ...readClues(words, vocabulary.knownErrors), addresses: findAddresses(words) }
+    // Any other warning is harmless, or has the words of a registry or an operator.
+    const isIrrelevant =
+      hasError && diagnostic.startsWith('Warning:') && error.known[0]?.name !== 'configuration-not-read'
+    if (isIrrelevant) return []
     const isFailure = diagnostic.startsWith('Error:') || parts.length === 1
     const isRecognized = error.known.length > 0 || error.codes.length > 0
     return isRecognized || (isFailure && error.addresses.length > 0) ? [error] : []
@@ -113,7 +123,7 @@ function readConstraint(words: readonly string[]): string | undefined {
   if (start < 0) return undefined
   const found: string[] = []
   let skipped = 0
-  for (const word of words.slice(start + 1)) {
+  for (const word of words.slice(start + 1, start + 1 + MAX_CONSTRAINT_WORDS)) {
     const isVersion = VERSION.test(trimPunctuation(word))
     if (isVersion && !word.endsWith(',')) return [...found, trimPunctuation(word)].join(' ')
     if (isVersion || OPERATOR.test(word)) {
@@ -129,11 +139,17 @@ function limitDistinct(values: readonly string[]): string[] {
 }
 
 /** Clients leave out the host of their default registry, and the mirror's URLs have the address in their path. */
-function createAddressFinder(knownAddresses: readonly string[]): (words: readonly string[]) => string[] {
+function createAddressFinder({
+  addresses: knownAddresses,
+  hosts,
+}: ClientErrorVocabulary): (words: readonly string[]) => string[] {
   const byName = Map.groupBy(knownAddresses, normalizeAddressForSearch)
   const byPath = Map.groupBy(knownAddresses, (address) => stripAddressHost(normalizeAddressForSearch(address)))
   const findInWord = (word: string): string[] => {
-    const name = normalizeAddressForSearch(trimPunctuation(word).replace('.git/', '/'))
+    const bare = trimPunctuation(word)
+    const item = hosts.includes(bare.split('/', 1)[0] ?? '') && parseOrUndefined(() => parseFullItemAddress(bare))
+    if (item) return [formatItemAddress(item)]
+    const name = normalizeAddressForSearch(bare.replace('.git/', '/'))
     const contained = listSubpathsLongestFirst(name).find((subpath) => byName.has(subpath))
     return (contained === undefined ? byPath.get(name) : byName.get(contained)) ?? []
   }

@@ -9,7 +9,7 @@ import type { ClientError } from './client-error.ts'
 import { type ConsolePageContext, renderItemLink, renderOrErrorNotice } from './console-page.ts'
 import { classifyClientError, type FailureKind, findMatchingRejections } from './error-evidence.ts'
 import { explainMissingVersion } from './missing-version.ts'
-import { renderPlatformState, renderPresentState } from './present-state.ts'
+import { type ExplainedCause, explainMissingPlatform, explainPresentState } from './present-state.ts'
 import { renderRejectedRequestsTable } from './rejections.ts'
 
 export const MAX_EXPLAINED_ERRORS = 8
@@ -43,22 +43,37 @@ async function renderCause(context: ConsolePageContext, error: ClientError, hist
   const kind = classifyClientError(error)
   const manual = renderManualAdvice(context, error)
   if (kind === 'elsewhere') return manual
-  const [name] = listNamedItems(error)
   if (kind === 'version' || kind === 'platform' || kind === 'ref') {
-    const [address] = error.addresses
-    if (name === undefined || address === undefined)
-      return html`<p>The history has no request for this item. ${PASTE_ALL} ${SIDECAR_CAVEAT}</p>${manual}`
-    if (kind === 'ref') return html`${await renderPresentState(context, name)}${manual}`
-    if (kind === 'platform') return html`${await renderPlatformState(context, name, error.platform)}${manual}`
-    const { content, isCertain } = await explainMissingVersion(context, address, error, history)
-    return html`${content}${!isCertain && manual}`
+    const { content, isCertain } = await explainListedItem(context, kind, error, history)
+    const isLocked = error.known[0]?.name === 'locked-version-gone'
+    const lockAdvice = html`<p>A lock file selects this version. To choose another one, run <code>init -upgrade</code>.</p>`
+    return html`${content}${isCertain ? isLocked && lockAdvice : manual}`
   }
   const matches = findMatchingRejections(error, history.rejections)
   if (matches.length === 0)
     return html`${manual}<p class="soft">No rejected request matches. ${PASTE_ALL} ${SIDECAR_CAVEAT}</p>`
   const table = await renderRejectedRequestsTable(context, history, matches, { isDetailed: true })
   const doubt = findDoubt(kind, error, matches)
-  return doubt === undefined ? table : html`${manual}<p>${doubt} These requests are candidates.</p>${table}`
+  return doubt === undefined
+    ? table
+    : html`${kind !== 'module' && manual}<p>${doubt} These requests are candidates.</p>${table}`
+}
+
+/** For an error after which no request was rejected. */
+async function explainListedItem(
+  context: ConsolePageContext,
+  kind: 'version' | 'platform' | 'ref',
+  error: ClientError,
+  history: ActivityHistory,
+): Promise<ExplainedCause> {
+  const address = error.addresses.find((each) => hasGitSourcePrefix(each) === (kind === 'ref'))
+  if (address === undefined) {
+    const content = html`<p>The text names no item that this mirror knows. ${PASTE_ALL} ${SIDECAR_CAVEAT}</p>`
+    return { content, isCertain: false }
+  }
+  if (kind === 'version') return await explainMissingVersion(context, address, error, history)
+  if (kind === 'ref') return await explainPresentState(context, [address, error.ref].join(' ').trim())
+  return await explainMissingPlatform(context, [address, error.versions[0]].join(' ').trim(), error.platform)
 }
 
 /** Why matching rejections may not be those of the client that printed the error. */
@@ -69,7 +84,8 @@ function findDoubt(
 ): string | undefined {
   if (kind === 'unknown') return 'The text names an item, but not what went wrong.'
   if (matches.some(({ item }) => item === '')) return 'The error does not say which caller was denied.'
-  return addresses.length === 0 ? 'The error names no item that is in the history.' : undefined
+  if (addresses.length > 0) return undefined
+  return kind === 'module' ? 'The error does not name the module’s address.' : 'The text names no item.'
 }
 
 function renderManualAdvice({ mirrorUrl }: ConsolePageContext, { known }: ClientError): HtmlContent {

@@ -5,7 +5,7 @@ const TABLE_ROW = /^\| (?:<!-- run: ([\w-]+) --> )?(.+?) \| (.+) \|\r?$/gm
 /** Anything that is no part of a URL, address or version constraint, such as the box around an error. */
 const WORD_SEPARATOR = /[^\p{L}\p{N}_./:@%~+?&=<>!…,-]+/u
 /** What a CI system or Terragrunt puts before each line: how many words can interrupt a sentence that wraps. */
-export const MAX_PREFIX_WORDS = 5
+export const MAX_PREFIX_WORDS = 12
 /** How many words a `…` can stand for. */
 const MAX_VARYING_WORDS = 60
 
@@ -15,6 +15,7 @@ export interface KnownError {
   readonly name: string | undefined
   /** A message or an error code. `…` marks text that varies. */
   readonly quotation: string
+  readonly words: readonly string[]
   /** The cause and its fix, in Markdown. Links are relative to the manual. */
   readonly advice: string
 }
@@ -26,7 +27,12 @@ export async function readKnownErrors(manual: Pick<InstalledManual, 'read'>): Pr
     Array.from(printed.matchAll(/`(.+?)`/g), ([, quotation = '']) => quotation)
       // A lowercase word alone is the name of a command or a setting.
       .filter((quotation) => /[A-Z ]/.test(quotation))
-      .map((quotation) => ({ name, quotation, advice: advice.replaceAll('](#', `](${PAGE}#`) })),
+      .map((quotation) => ({
+        name,
+        quotation,
+        words: splitWords(quotation).map(trimPunctuation),
+        advice: advice.replaceAll('](#', `](${PAGE}#`),
+      })),
   )
 }
 
@@ -45,7 +51,7 @@ export function trimPunctuation(word: string): string {
 export function findKnownErrors(words: readonly string[], known: readonly KnownError[]): KnownError[] {
   const bare = words.map(trimPunctuation)
   const found = known
-    .map((error) => ({ error, start: findQuotation(bare, splitWords(error.quotation).map(trimPunctuation)) }))
+    .map((error) => ({ error, start: findQuotation(bare, error.words) }))
     .filter(({ start }) => start >= 0)
     .sort((a, b) => a.start - b.start || b.error.quotation.length - a.error.quotation.length)
   const longest = found.filter(({ start }, index) => start !== found[index - 1]?.start).map(({ error }) => error)

@@ -13,15 +13,14 @@ import { parseHiddenVersions } from '../../mirror/visibility/hidden-versions.ts'
 import type { ActivityHistory, CallerItemUsageSummary } from '../../operations/activity/activity-history.ts'
 import { sortActivityByLatestRequest } from '../../operations/activity/activity-log.ts'
 import { formatNewestVersions } from '../../operations/kinds/explain-findings.ts'
-import type { HtmlMarkup } from '../code-block.ts'
 import { renderHtmlTable } from '../elements.ts'
 import { formatDayAndTime } from '../format.ts'
 import type { ClientError } from './client-error.ts'
 import { type ConsolePageContext, renderCallerLinks, renderItemLink } from './console-page.ts'
 import { renderLogMessageAsHtml } from './message.ts'
-import { renderPresentState } from './present-state.ts'
+import { type ExplainedCause, explainPresentState } from './present-state.ts'
 import { getPolicyRemedy } from './remedies.ts'
-import { findStandingViolations, RULE_ENDED } from './resolution.ts'
+import { checkHidingRule } from './resolution.ts'
 
 /** The versions that one setting kept out of some callers' lists. */
 interface Hiding {
@@ -32,16 +31,13 @@ interface Hiding {
   readonly lists: readonly CallerItemUsageSummary[]
 }
 
-/**
- * Explains why a client found no version of a provider or module that it could use. `isCertain` is false if the manual
- * may have more to say.
- */
+/** Explains why a client found no version of a provider or module that it could use. */
 export async function explainMissingVersion(
   context: ConsolePageContext,
   address: string,
   error: ClientError,
   history: ActivityHistory,
-): Promise<{ content: HtmlMarkup; isCertain: boolean }> {
+): Promise<ExplainedCause> {
   const item = parseFullItemAddress(address)
   const known = await context.operations.explain.listKnownVersions(item)
   const lists = history.lists.filter((list) => list.item === address)
@@ -53,13 +49,14 @@ export async function explainMissingVersion(
     const lead = 'The error does not say which version the client needs.'
     const content =
       hidings.length === 0
-        ? html`<p>${lead} No version is recorded as hidden from a caller.</p>${await renderPresentState(context, address)}`
+        ? html`<p>${lead} No policy has hidden a version from any caller’s latest list.</p>${(await explainPresentState(context, address)).content}`
         : html`<p>${lead} If it is one of these, a policy hid it.</p>${await renderHidings(context, address, hidings)}`
     return { content, isCertain: false }
   }
   const matching = known.filter((version) => satisfiesConstraint(version, constraint))
   const hidings = findHidings(lists, matching, 'all')
-  if (hidings.length === 0) return await explainUnrecorded(context, address, { text, constraint }, { known, matching })
+  if (hidings.length === 0)
+    return await explainUnrecorded(context, address, { text, constraint }, { known, matching }, lists)
   const lead = html`<p>The client needs <code>${text}</code>, and a policy left that out of the version list.</p>`
   return { content: html`${lead}${await renderHidings(context, address, hidings)}`, isCertain: true }
 }
@@ -94,7 +91,7 @@ async function renderHidings(context: ConsolePageContext, address: string, hidin
   const rows = hidings.map(async (hiding) => {
     const name = `${address} ${hiding.versions.at(-1)}`
     const callers = [...new Set(hiding.lists.map(({ caller, project }) => project || caller))]
-    return { ...hiding, name, callers, violations: await findStandingViolations(context, name, hiding.rule) }
+    return { ...hiding, name, callers, state: await checkHidingRule(context, name, hiding.rule) }
   })
   return renderHtmlTable('Versions that were hidden from callers', await Promise.all(rows), [
     {
@@ -106,15 +103,15 @@ async function renderHidings(context: ConsolePageContext, address: string, hidin
     { title: 'When', style: 'when', cell: ({ lists }) => formatDayAndTime(lists[0]?.lastAt ?? 0, context.now) },
     {
       title: 'Why',
-      cell: ({ rule, violations }) =>
+      cell: ({ rule, state }) =>
         renderLogMessageAsHtml(
-          violations.length === 0 ? `it was hidden by ${rule}` : `it is hidden by ${violations.join(' ')}`,
+          'ending' in state ? `it was hidden by ${rule}` : `it is hidden by ${state.violations.join(' ')}`,
         ),
     },
     {
       title: 'What to do',
       style: 'what',
-      cell: ({ rule, violations }) => (violations.length === 0 ? RULE_ENDED : getPolicyRemedy(rule)),
+      cell: ({ rule, state }) => ('ending' in state ? state.ending : getPolicyRemedy(rule)),
     },
   ])
 }
@@ -125,18 +122,20 @@ async function explainUnrecorded(
   address: string,
   { text, constraint }: { text: string | undefined; constraint: VersionConstraint },
   { known, matching }: Record<'known' | 'matching', readonly Version[]>,
-): Promise<{ content: HtmlMarkup; isCertain: boolean }> {
+  lists: readonly CallerItemUsageSummary[],
+): Promise<ExplainedCause> {
   const needs = html`The client needs <code>${text}</code>`
   if (lowestPossibleVersion(constraint) === undefined)
     return {
       content: html`<p>${needs}, which no version can satisfy. The mirror is not the cause.</p>`,
       isCertain: true,
     }
-  const version = matching.at(-1) ?? findExactVersionInConstraint(constraint)
-  const lead =
-    matching.length === 0
-      ? html`${needs}, and the mirror knows no such version. It knows ${formatNewestVersions(known) || 'none'}.`
-      : html`${needs}. The history has no version list that lacked it.`
-  const state = await renderPresentState(context, version === undefined ? address : `${address} ${version}`)
-  return { content: html`<p>${lead}</p>${state}`, isCertain: false }
+  // A client takes the newest version that it sees.
+  const views = [...new Set(lists.map(({ hidden = '' }) => hidden))].map(parseHiddenVersions)
+  const isSeen = (version: Version) => views.some((findRules) => findRules(version).length === 0)
+  const version = matching.findLast(isSeen) ?? matching.at(-1) ?? findExactVersionInConstraint(constraint)
+  const unknown = html`<p>The mirror knows no such version. It knows ${formatNewestVersions(known) || 'none'}.</p>`
+  const name = version === undefined ? address : `${address} ${version}`
+  const { content, isCertain } = await explainPresentState(context, name, matching.length === 0 && unknown)
+  return { content: html`<p>${needs}.</p>${content}`, isCertain }
 }

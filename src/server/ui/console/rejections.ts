@@ -43,8 +43,8 @@ export async function renderRejectedRequestsTable(
     },
     {
       title: 'Why',
-      cell: ({ message: text, token, code, requestId }) =>
-        html`${renderLogMessageAsHtml(text)} ${token && renderLogMessageAsHtml(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
+      cell: ({ message: text, token, code, requestId, resolution }) =>
+        html`${renderLogMessageAsHtml(resolution ? text.replace(/^it is hidden/, 'it was hidden') : text)} ${token && renderLogMessageAsHtml(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
     { title: 'What to do', style: 'what', cell: (row) => row.resolution ?? findRemedy(context, row) },
   ])

@@ -63,7 +63,8 @@ export const REMEDY_BY_ERROR_CODE: Readonly<Record<Exclude<ErrorCode, OperatorEr
   NO_MODULE_SERVICE: CHECK_ADDRESS,
   PLATFORM_NOT_FOUND: 'Use a version that is published for this platform.',
   SIGNATURE_NOT_FOUND: ALLOW_UNSIGNED,
-  NOT_CACHED: 'Run “terramirror export” at a mirror that is online, and “terramirror import” here.',
+  NOT_CACHED:
+    'At a mirror that is online, run “terramirror warm” for it, and “terramirror export”. Then run “terramirror import” here.',
   ITEM_BANNED: 'Use something that the policy allows, or change the policy.',
 
   UPSTREAM_UNREACHABLE: CHECK_ORIGIN,

@@ -12,21 +12,31 @@ import {
   getVersionOfCatalogItem,
   isCatalogItemCached,
 } from '../../operations/catalog/catalog-entry.ts'
-import { explainUnderRule, findHidingRule } from '../../operations/explain/explain-request.ts'
+import { explainUnderRule, findHidingRule, findPolicyOfRule } from '../../operations/explain/explain-request.ts'
 import { type ConsoleItem, readConsoleItemFromForm } from './console-item.ts'
 import { awaitPagePart, type ConsolePageContext } from './console-page.ts'
 import { findStandingFailure } from './recorded-failure.ts'
 
-export const RULE_ENDED = 'Resolved: that rule no longer hides it.'
+/** What has become of a setting that hid an item. */
+export type RuleState = { readonly violations: readonly string[] } | { readonly ending: string }
 
-/** What `explain` says now about one setting that hid an item. Empty if that setting no longer hides it. */
-export async function findStandingViolations(
-  context: ConsolePageContext,
+/** `violations` is what `explain` says about that setting, if it still hides the item. */
+export async function checkHidingRule(
+  { operations }: ConsolePageContext,
   name: string,
   rule: string,
-): Promise<string[]> {
-  const { findings } = await explainUnderRule(name, rule, context.operations.explain.explain)
-  return findings.filter((finding) => finding.rule === rule && !finding.isPartial).map(({ text }) => text)
+): Promise<RuleState> {
+  const { findings } = await explainUnderRule(name, rule, operations.explain.explain)
+  // For an address, a partial finding is about some of its versions. For a version, it is about some callers.
+  const hiding = findings.filter((each) => each.rule !== undefined && (name.includes(' ') || !each.isPartial))
+  const violations = hiding.filter((each) => each.rule === rule).map(({ text }) => text)
+  if (violations.length > 0) return { violations }
+  const others = [...new Set(hiding.map((each) => `“${each.rule}”`))]
+  if (others.length > 0) return { ending: `That rule has ended, but it is still hidden by ${others.join(' and ')}.` }
+  const policy = findPolicyOfRule(rule)
+  if (policy !== undefined && !operations.accessRules.read().named.has(policy))
+    return { ending: 'That policy no longer exists. Have the caller try again.' }
+  return { ending: 'Resolved: that rule no longer hides it.' }
 }
 
 /** Says how the cause of a rejection has ended. Undefined if it has not ended, or if that cannot be checked. */
@@ -51,8 +61,10 @@ async function check(
 ): Promise<string | undefined> {
   const { item, code } = rejection
   const rule = findHidingRule(rejection)
-  if (rule !== undefined)
-    return (await findStandingViolations(context, item, rule)).length === 0 ? RULE_ENDED : undefined
+  if (rule !== undefined) {
+    const state = await checkHidingRule(context, item, rule)
+    return 'ending' in state ? state.ending : undefined
+  }
   const subject = await readConsoleItemFromForm(context, new URLSearchParams({ q: item }))
   if (VERIFICATION_ERROR_CODES.some((each) => each === code)) {
     const explanation = await context.operations.explain.explain(subject.address, subject.version)

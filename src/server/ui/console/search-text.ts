@@ -1,8 +1,14 @@
 import { REQUEST_ID_PATTERN } from '../../../admin-api/explain.ts'
 import { redactSecrets } from '../../../base/redaction.ts'
 import type { ActivityHistory } from '../../operations/activity/activity-history.ts'
+import { listRequestIds } from '../../operations/explain/explain-request.ts'
 import { getAddressFromItemName } from '../../operations/names/name-query.ts'
-import { type ClientErrorVocabulary, formatClientError, parseClientErrors } from './client-error.ts'
+import {
+  type ClientErrorVocabulary,
+  formatClientError,
+  looksLikeClientError,
+  parseClientErrors,
+} from './client-error.ts'
 import { parseConsoleItemId } from './console-item.ts'
 import { type ConsolePageContext, readConsoleActivityOrEmpty } from './console-page.ts'
 import { MAX_EXPLAINED_ERRORS } from './error-search.ts'
@@ -11,8 +17,9 @@ import { MAX_EXPLAINED_ERRORS } from './error-search.ts'
 const PLAIN_NAME = /^(?:[\p{L}\p{N}_./@ -]{0,100}|https?:\/\/[\w./-]{1,100})$/u
 const TOKEN_LIKE = /[\w-]{28}/
 const MAX_NAME_LENGTH = 200
-/** Of a whole CI log, only the end is read, because that is where a job fails. */
+/** Of a whole CI log, only the part around its last error is read. */
 const MAX_READ_LENGTH = 50_000
+const MAX_LENGTH_AFTER_ERROR = 10_000
 const MAX_REQUEST_IDS = 8
 
 /**
@@ -20,14 +27,16 @@ const MAX_REQUEST_IDS = 8
  * proxies record URLs. So anything but a name is reduced to what identifies its request.
  */
 export async function toSearchQuery(context: ConsolePageContext, sent: string): Promise<string> {
-  const text = redactSecrets(sent.trim().slice(-MAX_READ_LENGTH), '-')
-  if (PLAIN_NAME.test(text) && !TOKEN_LIKE.test(text)) return text
+  const lastError = sent.lastIndexOf('Error: ')
+  const end = lastError < 0 ? sent.length : lastError + MAX_LENGTH_AFTER_ERROR
+  const text = redactSecrets(sent.slice(0, end).trim().slice(-MAX_READ_LENGTH), '-')
+  if (PLAIN_NAME.test(text) && !TOKEN_LIKE.test(text) && !looksLikeClientError(text)) return text
   const [{ history }, cached] = await Promise.all([readConsoleActivityOrEmpty(context), context.catalog.addresses()])
   const known = listKnownAddresses(history, cached)
   if (text.length <= MAX_NAME_LENGTH && isPartOfName(text, history, known)) return text
   const item = parseConsoleItemId(context, text)
   if (item !== undefined) return [item.address, item.version ?? item.ref].join(' ').trim()
-  return reduceToClues(text, { addresses: known, knownErrors: context.knownErrors })
+  return reduceToClues(text, history, await readVocabulary(context, known))
 }
 
 function isPartOfName(text: string, history: ActivityHistory, addresses: readonly string[]): boolean {
@@ -38,8 +47,19 @@ function isPartOfName(text: string, history: ActivityHistory, addresses: readonl
   return names.some((name) => name.toLowerCase().includes(part))
 }
 
-function reduceToClues(text: string, vocabulary: ClientErrorVocabulary): string {
-  const ids = findRequestIds(text).reverse().slice(0, MAX_REQUEST_IDS)
+export async function readVocabulary(
+  { operations, knownErrors }: ConsolePageContext,
+  addresses: readonly string[],
+): Promise<ClientErrorVocabulary> {
+  return { addresses, hosts: (await operations.origins.list()).map(({ host }) => host), knownErrors }
+}
+
+function reduceToClues(text: string, history: ActivityHistory, vocabulary: ClientErrorVocabulary): string {
+  const recorded = new Set(history.rejections.flatMap(listRequestIds))
+  const lowercase = text.toLowerCase()
+  // Some tokens are UUIDs too.
+  const isRequestId = (id: string) => recorded.has(id) || id === lowercase || lowercase.includes(`request ${id}`)
+  const ids = findRequestIds(text).filter(isRequestId).reverse().slice(0, MAX_REQUEST_IDS)
   // One more than the page shows, so that the page can say that there are others.
   const errors = parseClientErrors(text, vocabulary).slice(0, MAX_EXPLAINED_ERRORS + 1)
   return ['Error: pasted text', ...ids, ...errors.map(formatClientError)].join(' ')

@@ -3,6 +3,7 @@ import prettyBytes from 'pretty-bytes'
 import type { DeepReadonly } from '../../../admin-api/common.ts'
 import { findWarmPlanFailure } from '../../../admin-api/job-failure.ts'
 import type { WarmDryRunResponse } from '../../../admin-api/warm.ts'
+import { endSentence } from '../../../base/end-sentence.ts'
 import { describeWarm } from '../../admin/warm-routes.ts'
 import { TARGET_WORDS } from '../../operations/audit/audit-target.ts'
 import { type HtmlContent, renderErrorNotice, renderPageHeading } from '../elements.ts'
@@ -55,7 +56,7 @@ function renderPlanPage(context: ConsolePageContext, form: URLSearchParams, plan
   const warnings = (plan.coverage?.warnings ?? []).map(({ reason, remedy }) => `Warning: ${reason}. ${remedy}`)
   const hidden = plan.items
     .filter(({ isHidden }) => isHidden)
-    .map(({ item, reason }) => `Clients cannot install ${stripDefaultOrigin(context, item)}: ${reason}.`)
+    .map(({ item, reason }) => endSentence(`Clients cannot install ${stripDefaultOrigin(context, item)}: ${reason}`))
   const problems = [...failures, ...hidden, ...warnings]
   const shownProblems = problems.slice(0, MAX_LISTED)
   if (problems.length > MAX_LISTED) shownProblems.push(`There are ${problems.length - MAX_LISTED} more problems.`)

@@ -162,6 +162,12 @@ describe.runIf(findGitHttpBackend())('the reason of a ban', () => {
     expect(await explain(sealed, '1.1.0')).toContain('is banned by the policy of this mirror.')
   })
 
+  test('is a warning at a sealed mirror, although the export has left out the banned version', async () => {
+    await using sealed = await start({ mode: 'sealed' })
+    await run(sealed, 'import', await exportUnder(banning(REASON)))
+    expect((await list(sealed)).warnings).toEqual([`${WIDGET} must satisfy "!= 1.1.0" at this mirror: ${REASON}`])
+  })
+
   test('is given by a sealed mirror that has no version of the provider', async () => {
     await using sealed = await start({ mode: 'sealed' })
     await run(sealed, 'import', await exportUnder({ versions: { [WIDGET]: { constraint: '> 3', reason: REASON } } }))
