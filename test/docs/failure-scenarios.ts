@@ -12,6 +12,7 @@ import {
   RATE_LIMITED_HOST,
   runScenarioClient,
   type TroubleshootingSetup,
+  UNSIGNED_HOST,
   UNTRUSTED_HOST,
 } from './troubleshooting-setup.ts'
 
@@ -126,6 +127,35 @@ export const FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>> = {
   'too-large': async (setup, source) => {
     await setup.origin.publish({ provider: source, version: '1.0.0', platforms: OWN, archiveBytes: 4_000_000 })
     return {}
+  },
+  'checksum-missing': async ({ origin }, provider) => {
+    await origin.publish({ provider, version: '1.0.0', platforms: OWN, sums: () => `${'0'.repeat(64)}  other.zip\n` })
+    return {}
+  },
+  'signature-missing': async ({ origin }, provider) => {
+    await origin.publish({ provider, version: '1.0.0', platforms: OWN, key: null, listedKeys: [origin.key] })
+    return {}
+  },
+  'archive-unsafe': async ({ origin }) => {
+    const source = `${UNSIGNED_HOST}/acme/archive-unsafe`
+    await origin.publish({
+      provider: source,
+      version: '1.0.0',
+      key: null,
+      archive: () => Buffer.from('not a zip file'),
+    })
+    return { source }
+  },
+  'unsigned-in-registry': async ({ origin, mirror }) => {
+    const source = `${UNSIGNED_HOST}/acme/unsigned-in-registry`
+    await origin.publish({ provider: source, version: '1.0.0', key: null })
+    // OpenTofu accepts it by default.
+    const env = { OPENTOFU_ENFORCE_GPG_VALIDATION: 'true' }
+    return { source, env, cliConfig: registryCliConfig(mirror.url, UNSIGNED_HOST) }
+  },
+  'platform-missing-in-registry': async ({ origin, mirror }, provider) => {
+    await origin.publish({ provider, version: '1.0.0', platforms: [OTHER_PLATFORM] })
+    return { cliConfig: registryCliConfig(mirror.url, EXAMPLE_REGISTRY_HOST) }
   },
   'checksums-invalid': async (setup, source) => {
     await setup.origin.publish({ provider: source, version: '1.0.0', sums: () => 'not a list of checksums\n' })

@@ -40,6 +40,23 @@ export const MODULE_FAILURE_SCENARIOS: Readonly<Record<string, FailureScenario>>
       }),
     }
   },
+  'module-invalid': (setup, source) => {
+    setup.origin.fault(
+      { when: ({ url }) => url === '/files/invalid.zip' },
+      { status: 200, body: 'not a zip file', contentType: 'application/zip' },
+    )
+    return { module: publish(setup, source, '/files/invalid.zip') }
+  },
+  'module-lfs-missing': async (setup, source) => {
+    const repository = setup.opened.use(await TestGitRepository.create())
+    setup.origin.serveGit('acme/lfs', repository)
+    const pointer = `version https://git-lfs.github.com/spec/v1\noid sha256:${'0'.repeat(64)}\nsize 1\n`
+    await repository.commit(
+      { '.gitattributes': '*.bin filter=lfs\n', 'main.tf': '', 'data.bin': pointer },
+      { tag: 'v1.0.0' },
+    )
+    return { module: publish(setup, source, `git::https://${EXAMPLE_REGISTRY_HOST}/git/acme/lfs.git?ref=v1.0.0`) }
+  },
   'module-not-found': (_, source) => ({ module: { source: `${source}/aws` } }),
   'module-version-not-found': (setup, source) => ({
     module: { ...publish(setup, source, MODULE_ARCHIVE_PATH), version: '2.0.0' },

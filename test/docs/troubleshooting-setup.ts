@@ -24,6 +24,8 @@ export const EXAMPLE_REGISTRY_HOST = 'registry.acme.example'
 export const PRIVATE_REGISTRY_HOST = 'private.acme.example'
 /** A separate registry on the same server, because a rate limit delays all requests to its host. */
 export const RATE_LIMITED_HOST = 'limited.acme.example'
+/** A registry whose providers need no signature. */
+export const UNSIGNED_HOST = 'unsigned.acme.example'
 /** A registry whose certificate is not trusted. */
 export const UNTRUSTED_HOST = 'untrusted.acme.example'
 
@@ -92,7 +94,7 @@ export async function startTroubleshootingSetup(): Promise<TroubleshootingSetup>
   const origin = opened.use(
     await startOrigin({
       ca,
-      hosts: [EXAMPLE_REGISTRY_HOST, PRIVATE_REGISTRY_HOST, RATE_LIMITED_HOST],
+      hosts: [EXAMPLE_REGISTRY_HOST, PRIVATE_REGISTRY_HOST, RATE_LIMITED_HOST, UNSIGNED_HOST],
       tokens: { [PRIVATE_REGISTRY_HOST]: 'a-token' },
     }),
   )
@@ -102,7 +104,10 @@ export async function startTroubleshootingSetup(): Promise<TroubleshootingSetup>
   }
   const mirror = await start({
     ...ACCESS,
-    origins: { [UNTRUSTED_HOST]: { address: origin.address } },
+    origins: {
+      [UNTRUSTED_HOST]: { address: origin.address },
+      [UNSIGNED_HOST]: { verification: { signatures: 'whenListed' } },
+    },
     archives: { maxSize: '1MB', maxArchiveSize: '3MB' },
     git: { [EXAMPLE_REGISTRY_HOST]: { include: ['git/acme/git-*'], address: origin.address } },
     hosts: { [EXAMPLE_REGISTRY_HOST]: { caFile: './origin-ca.pem' } },
@@ -178,7 +183,7 @@ export async function runScenarioClient(setup: TroubleshootingSetup, options: Sc
   const { source, module, version, url = setup.mirror.baseUrl, commands = [['init']], token = 'ci' } = options
   const base = url.replace(/providers\/$/, '')
   const defaultConfig = module ? recommendedCliConfig(base, EXAMPLE_REGISTRY_HOST) : networkMirrorConfig(url)
-  const hosts = token === null ? [] : [new URL(url).host, EXAMPLE_REGISTRY_HOST]
+  const hosts = token === null ? [] : [new URL(url).host, EXAMPLE_REGISTRY_HOST, UNSIGNED_HOST]
   const credentials = hosts.map((host) => credentialsConfig(host, getTestToken(token ?? '')))
   await using workspace = await createWorkspace({
     providers: module ? {} : { widget: { source, ...(version === undefined ? {} : { version }) } },

@@ -52,6 +52,8 @@ export function buildDownloadMetadata(
     readonly signingKeys: JsonValue | undefined
     readonly packages: JsonValue | undefined
     readonly isSignedByMirror?: boolean
+    /** Keeps the link to the signature even if the origin has none. */
+    readonly needsSignatureLink?: boolean
   },
 ): JsonObject {
   const metadata: JsonObject = {}
@@ -61,7 +63,8 @@ export function buildDownloadMetadata(
   for (const key of FORWARDED_FIELDS) add(key, originMetadata[key])
   metadata.download_url = parts.links.archive
   if (isNonBlankString(originMetadata.shasums_url)) metadata.shasums_url = parts.links.sums
-  if (isNonBlankString(originMetadata.shasums_signature_url)) metadata.shasums_signature_url = parts.links.signature
+  if (parts.needsSignatureLink || isNonBlankString(originMetadata.shasums_signature_url))
+    metadata.shasums_signature_url = parts.links.signature
   add('signing_keys', parts.signingKeys)
   add('packages', parts.packages)
   if (parts.isSignedByMirror) metadata.signed_by_mirror = true

@@ -58,21 +58,17 @@ export function createProviderRegistryRoutes(
   routes.get('/:hostname/:namespace/:type/:version/download/:os/:arch', async (context) => {
     recordMatchedRoute(context)
     const id = parseRequestedProviderPackage(context)
-    const result = await providers.getDownload(
-      getCallerAccessView(context),
-      id,
-      createClientRequestContext(context, parts),
-    )
+    const requestContext = createClientRequestContext(context, parts)
+    const result = await providers.getDownload(getCallerAccessView(context), id, requestContext)
     const { document, checksums, ...fields } = result.value
-    const { archive, sums, signature } = buildProviderDownloadLinks(
-      id,
-      checksums,
-      signLinkForCaller(context, formatReleaseId(id)),
-    )
+    const signed = signLinkForCaller(context, formatReleaseId(id))
+    const { archive, sums, signature } = buildProviderDownloadLinks(id, checksums, signed)
     const atAnyName = isGoUserAgent(context.req.header('user-agent'))
     const toAbsolute = (link: string): string => toAbsoluteLink(context, parts, link, atAnyName)
     const links = { archive: toAbsolute(archive), sums: toAbsolute(sums), signature: toAbsolute(signature) }
-    const value = buildDownloadMetadata(document, { ...fields, links })
+    // Without a link, a client requests this URL again as the signature, and sends no token. Mirrors do not.
+    const needsSignatureLink = signed !== undefined && requestContext.hops.length === 0
+    const value = buildDownloadMetadata(document, { ...fields, links, needsSignatureLink })
     return sendMetadataResponse(context, { ...result, value }, undefined, ['User-Agent'])
   })
 
