@@ -162,7 +162,7 @@ describe.skipIf(findChromium() === undefined)('user journeys in a real browser',
     await page.getByRole('searchbox').press('Control+V')
     await page.keyboard.press('Enter')
     await page.waitForURL(/search/)
-    const rows = page.getByRole('region', { name: 'Rejected requests' }).locator('tbody tr')
+    const rows = page.getByRole('region', { name: 'Cause' }).locator('tbody tr')
     expect(await rows.allTextContents()).toEqual([expect.stringMatching(/beacon 0\.9\.3.*SIGNATURE_INVALID/s)])
   })
 
