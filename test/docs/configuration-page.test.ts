@@ -24,6 +24,8 @@ test.each(keys.filter(({ path }) => path.at(-1) !== '*').map(({ path, ...key }) 
   },
 )
 
+const KEY_BY_SECTION: Readonly<Record<string, string>> = { programs: 'tofu', policy: '*/hashicorp/aws' }
+
 describe('the examples in docs/configuration.md', () => {
   test.each(settings.filter((key) => key.default === undefined))(
     'the setting $name, which has no default, has an example',
@@ -35,8 +37,10 @@ describe('the examples in docs/configuration.md', () => {
   test.each(settings.filter(({ example }) => example !== undefined))(
     'the example for the setting $name loads without access warnings',
     async ({ path, example }) => {
-      const name = path[0] === 'programs' ? 'tofu' : 'a.example'
-      const whole = path.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), example)
+      const name = KEY_BY_SECTION[path[0] ?? ''] ?? 'a.example'
+      const isReason = path.at(-1) === 'reason'
+      const [keys, setting] = isReason ? [path.slice(0, -1), { constraint: '> 1.0', reason: example }] : [path, example]
+      const whole = keys.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), setting)
       await writeFile(join(directory, 'config.yaml'), stringify(withRequiredSettings(whole)))
       const env = { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
       expect((await loadConfig({ set: [], cwd: directory, env })).accessWarnings).toEqual([])
