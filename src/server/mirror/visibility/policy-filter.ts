@@ -117,7 +117,7 @@ export class PolicyFilter implements CallerPolicyFilter {
     }
     if (visible.length === 0) this.#rejectEmptyList(item, violationsByVersion)
     // An export leaves out the banned versions, so a sealed mirror has only their rules.
-    const unlisted = this.#parts.sources.isSealed(item.address.hostname) ? this.listDisclosedVersionRules(item) : []
+    const unlisted = this.#parts.sources.isSealed(item.address.hostname) ? listRulesWithReason(enforced) : []
     notices.push(...listBanNotices(formatItemAddress(item), violationsByVersion, unlisted))
     const value = listing.filter(result.value, new Set(visible), notices)
     const filtered = { ...result, value, hidden: describeHiddenVersions(violationsByVersion) }
@@ -193,7 +193,7 @@ export class PolicyFilter implements CallerPolicyFilter {
   /** The enforced entries of `versions` that have a reason. Empty if the address is hidden. */
   listDisclosedVersionRules(item: ItemAddress): VersionPolicyRule[] {
     const policies = this.allowsAddress(item) ? this.#selectRules(item).filter(isPolicyEnforced) : []
-    return policies.flatMap(({ versions }) => versions.filter(({ reason }) => reason !== undefined))
+    return listRulesWithReason(policies)
   }
 
   narrowConstraint(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
@@ -347,6 +347,10 @@ export class PolicyFilter implements CallerPolicyFilter {
         : error
     }
   }
+}
+
+function listRulesWithReason(policies: readonly AddressPolicy[]): VersionPolicyRule[] {
+  return policies.flatMap(({ versions }) => versions.filter(({ reason }) => reason !== undefined))
 }
 
 function isPolicyEnforced({ enforce }: Pick<Policy, 'enforce'>): boolean {
