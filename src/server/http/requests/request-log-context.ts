@@ -4,7 +4,7 @@ import type { Context } from 'hono'
 import { routePath } from 'hono/route'
 import type { MirrorError } from '../../../base/errors.ts'
 import type { RequestCaller } from '../../access/caller-authenticator.ts'
-import type { GitPackDownload } from '../../mirror/repositories/git-repository-service.ts'
+import type { GitPackDownload } from '../../mirror/repositories/upload-pack-responder.ts'
 import type { CacheOutcome } from '../../mirror/request-context.ts'
 import { nextRequestId } from './request-id.ts'
 
