@@ -91,6 +91,14 @@ describe('a version that a policy hides', () => {
     expect(cause).not.toContain('Resolved')
   })
 
+  test('from one team is not the cause if the version does not exist', async () => {
+    await mirror.reload(configWith({ red: ban('< 2.0.0') }))
+    await listAsBothTeams()
+    const [cause] = (await paste('7.0.0')).split('Other rejections')
+    expect(cause).toMatch(/knows no such version.*its origin does not list it/)
+    expect(cause).not.toContain('change “policies.red.versions”')
+  })
+
   test('is resolved after the caller has listed it', async () => {
     await listAsBothTeams()
     expect(await paste('1.1.0')).toMatch(/Resolved: the mirror offers \S+ 1.1.0 now/)

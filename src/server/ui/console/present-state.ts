@@ -28,13 +28,15 @@ export async function explainPresentState(
   const explanation = await context.operations.explain.explain(address, version)
   // Without a version, a partial finding is about other versions than the one that is needed.
   const findings = explanation.findings.filter(({ isPartial }) => version !== undefined || !isPartial)
-  const hiding = findings.filter(({ rule }) => rule !== undefined)
+  const sealed = isSealed(context, address)
+  const exists = version !== undefined && isOffered(findings, sealed)
+  // A version that no caller can get is missing, whatever one team's policy says about it.
+  const hiding = findings.filter(({ rule, isPartial }) => rule !== undefined && (exists || !isPartial))
   if (hiding.length > 0) {
     const reasons = hiding.map(({ text }) => `it is hidden by ${text}`)
     return { content: renderState(context, name, reasons, listPolicyRemedies(hiding)), isCertain: true }
   }
-  const sealed = isSealed(context, address)
-  if (version !== undefined && isOffered(findings, sealed)) return describeResolved(context, name)
+  if (exists) return describeResolved(context, name)
   const details = findings.filter(({ about }) => ['list', 'ref', 'origin'].includes(about)).map(({ text }) => text)
   // The summary of a missing ref would not say that the repository is cached.
   const summary = findings.some(({ about }) => about === 'ref') ? [] : [explanation.summary.replace(name, 'it')]
