@@ -95,11 +95,14 @@ export class CredentialAuthenticator implements CallerAuthenticator {
   }
 
   #byLink(link: string, file: string | undefined, token: string | undefined): RequestCaller {
-    const { owner, holder, assertScope } = this.#parts.links.verify(link, this.#accounts, file)
-    const { fields, view } = this.#admit(owner)
+    const { owner, holder, scopeDigest, assertScope } = this.#parts.links.verify(link, this.#accounts, file)
+    const caller = this.#admit(owner)
     // `exec` also sends its JWT, which has all claims of the holder.
     const known = token === undefined ? undefined : this.#jwts.get(hash('sha256', token))?.caller.fields
-    return { fields: known?.caller === owner.name ? known : { ...fields, ...holder }, view, assertScope }
+    const fields = known?.caller === owner.name ? known : { ...caller.fields, ...holder }
+    // With its own view, a link gets only the cached responses that a route has sent for a link to the same scope.
+    const view = { ...caller.view, id: `${caller.view.id} ~${scopeDigest} ${JSON.stringify(fields)}` }
+    return { fields, view, assertScope }
   }
 
   #byPath(token: string): RequestCaller {

@@ -22,6 +22,16 @@ export interface LinkSignerOptions {
   readonly now: () => number
 }
 
+export interface VerifiedLink<Owner> {
+  readonly owner: Owner
+  /** The claim that the file name names, if that was issued with this link. */
+  readonly holder: Readonly<Record<string, string>>
+  /** The same for all links to one scope. */
+  readonly scopeDigest: string
+  /** @throws MirrorError `LINK_INVALID` */
+  readonly assertScope: (scope: string | undefined) => void
+}
+
 /**
  * Signs and verifies download links, which encode their owner, expiry and scope. They are needed because clients send
  * no credentials when they fetch archives.
@@ -47,17 +57,16 @@ export class LinkSigner {
   }
 
   /**
-   * Returns the owner of a link, and a function that checks its scope. No error reveals which owners exist. `holder`
-   * has the claim that `file` names, if that was issued with this link.
+   * Leaves the check of the scope to the caller. No error reveals which owners exist.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
   verify<Owner extends LinkOrSessionOwner>(
     segment: string,
     owners: ReadonlyMap<string, Owner>,
     file = '',
-  ): { owner: Owner; holder: Readonly<Record<string, string>>; assertScope: (scope: string | undefined) => void } {
+  ): VerifiedLink<Owner> {
     const { keys, now } = this.#options
-    const [, payload = '', name = '', expiry, digest, signature = ''] = SEGMENT.exec(segment) ?? []
+    const [, payload = '', name = '', expiry, scopeDigest = '', signature = ''] = SEGMENT.exec(segment) ?? []
     const owner = owners.get(name)
     const isSignedBy = (key: string): boolean =>
       signature !== '' && timingSafeEqual(Buffer.from(signature), Buffer.from(computeSignature(key, payload, owner)))
@@ -71,10 +80,10 @@ export class LinkSigner {
       throw new MirrorError('LINK_EXPIRED', `this link expired at ${new Date(expiresAt).toISOString()}; ${REMEDY}`, {})
     }
     const assertScope = (scope: string | undefined): void => {
-      if (scope !== undefined && hashScope(scope) === digest) return
+      if (scope !== undefined && hashScope(scope) === scopeDigest) return
       throw new MirrorError('LINK_INVALID', `this link was issued for another resource; ${REMEDY}`, {})
     }
-    return { owner, holder: readLinkHolder(key, payload, file), assertScope }
+    return { owner, holder: readLinkHolder(key, payload, file), scopeDigest, assertScope }
   }
 }
 

@@ -1,13 +1,8 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { CallerAccessView } from '../mirror/view.ts'
 import { nextRequestId } from './requests/request-id.ts'
-import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
-import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
-import { parseEtagAndGzipHeaders } from './responses/rendered-json-response.ts'
-
-/** Node lowercases header names. */
-const HOPS = HOPS_HEADER.toLowerCase()
+import type { HotResponseCache } from './responses/hot-response-cache.ts'
+import { parseEtagAndGzipHeaders } from './responses/rendered-response.ts'
 
 /** Serves a request if it can do so immediately. Otherwise it does nothing and returns false, and the app responds. */
 export type RequestFastPath = (
@@ -23,11 +18,9 @@ export type RequestFastPath = (
  */
 export function createRequestFastPath(responseCache: HotResponseCache): RequestFastPath {
   return (incoming, outgoing, view, client) => {
-    const { method, headers } = incoming
-    // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
-    if (method !== 'GET' || headers[HOPS] !== undefined || userAgentAcceptsOnlyH1Hashes(headers['user-agent']))
-      return false
-    const variant = responseCache.find(getResponseCacheKey(view, incoming), parseEtagAndGzipHeaders(incoming))
+    const key = responseCache.getKey(view, incoming)
+    if (key === undefined) return false
+    const variant = responseCache.find(key, parseEtagAndGzipHeaders(incoming))
     if (variant === undefined) return false
     const id = nextRequestId()
     outgoing.writeHead(variant.status, [...variant.headers, id])

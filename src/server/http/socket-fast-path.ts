@@ -1,40 +1,38 @@
-import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
+import { hash } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
 import { LRUCache } from 'lru-cache'
-import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
-import type { CallerAuthenticator } from '../access/caller-authenticator.ts'
-import { requestTargetMayHaveCredentials } from './requests/credentials.ts'
+import { tryOrUndefined } from '../../base/errors.ts'
+import type { CallerAuthenticator, RequestCaller } from '../access/caller-authenticator.ts'
+import { ParsedRequest } from './requests/parsed-request.ts'
 import { nextRequestId } from './requests/request-id.ts'
-import { isForwardedFromAnotherMachine, type TrustedProxies } from './requests/trusted-proxies.ts'
-import { userAgentAcceptsOnlyH1Hashes } from './requests/user-agent.ts'
-import { getResponseCacheKey, type HotResponseCache } from './responses/hot-response-cache.ts'
-import { type EtagAndGzipHeaders, parseEtagAndGzipHeaders } from './responses/rendered-json-response.ts'
+import type { TrustedProxies } from './requests/trusted-proxies.ts'
+import type { HotResponseCache } from './responses/hot-response-cache.ts'
 import { SocketWriteBatch } from './responses/write-batch.ts'
 
 /** A request whose exact bytes were seen before. */
-interface KnownRequest extends EtagAndGzipHeaders {
+interface KnownRequest {
+  readonly parsed: ParsedRequest
+  /** In the response cache. */
   readonly key: string
   /** The view in `key`. */
   readonly viewId: string
-  readonly headers: IncomingHttpHeaders
 }
 
 const HEAD_END = '\r\n\r\n'
-const MAX_REQUEST_BYTES = 2_048
+/** Enough for a JWT with many claims. */
+const MAX_REQUEST_BYTES = 8_192
 const MAX_BYTES = 4 * 1024 * 1024
-/** Requests with one of these headers are left to the HTTP server. */
-const EXCLUDED_HEADERS = [
-  ...['authorization', 'cookie', 'content-length', 'expect', 'transfer-encoding', 'upgrade'],
-  HOPS_HEADER.toLowerCase(),
-]
+/** The size of an entry without what it has copied from the request. */
+const ENTRY_BYTES = 512
 /** As in Node, connections stay open this much longer than advertised, for requests that are in flight. */
 const GRACE_MS = 1_000
 
 /**
  * Serves repeated requests on the raw socket, bypassing Node's HTTP server, which takes more CPU time than all of
- * nginx. It parses nothing: it compares whole requests, byte by byte, with requests that Node has parsed before.
+ * nginx. It parses nothing: it recognizes whole requests that Node has parsed before, and authenticates each again.
  * In any other case it hands the connection over to Node permanently: a partial request, pipelined requests, a response
- * that is no longer cached, or a client that does not read its responses.
+ * that is no longer cached, a caller that is not accepted, or a client that does not read its responses.
  */
 export class SocketFastPath {
   readonly #responseCache: HotResponseCache
@@ -44,7 +42,7 @@ export class SocketFastPath {
   readonly #writes = new SocketWriteBatch()
   readonly #known = new LRUCache<string, KnownRequest>({ maxSize: MAX_BYTES })
   /** The bytes with which each connection was handed over, until Node has parsed them. */
-  readonly #handedOver = new WeakMap<Socket, string>()
+  readonly #handedOver = new WeakMap<Socket, Buffer>()
 
   /** `idleMs`: how long clients may expect an idle connection to stay open. */
   constructor(parts: {
@@ -65,16 +63,13 @@ export class SocketFastPath {
     const peer = socket.remoteAddress
     let lastResponseBytes = 0
     const onData = (bytes: Buffer): void => {
-      const text = bytes.toString('latin1')
-      const known = this.#known.get(text)
-      // After a reload, anonymous callers have another view, or none.
-      const isAllowed = known !== undefined && known.viewId === this.#authenticator().anonymous?.view.id
+      const known = this.#findAuthenticated(bytes)
       // TLS reports the end of a write only in the next tick, so the last response may still count as unsent.
       const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
-      const variant = isAllowed && isReading ? this.#responseCache.find(known.key, known) : undefined
+      const variant = known && isReading ? this.#responseCache.find(known.key, known.parsed.accepted) : undefined
       if (known === undefined || variant === undefined) {
         detach()
-        if (isWholeRequest(text)) this.#handedOver.set(socket, text)
+        if (isWholeRequest(bytes)) this.#handedOver.set(socket, bytes)
         socket.pause()
         socket.unshift(bytes)
         handOver()
@@ -86,7 +81,7 @@ export class SocketFastPath {
       const response = `${variant.head}${id}\r\nDate: ${httpDate()}\r\n${end}${variant.body}`
       lastResponseBytes = response.length
       this.#writes.add(socket, response)
-      variant.recordHit(id, this.#proxies().getClientAddress(peer, known.headers))
+      variant.recordHit(id, this.#proxies().getClientAddress(peer, known.parsed.forwardingHeaders))
     }
     const onEnd = (): void => {
       this.#writes.flush()
@@ -104,35 +99,55 @@ export class SocketFastPath {
     socket.on('data', onData).on('end', onEnd).on('error', destroySocket).on('close', onClose)
   }
 
-  /** Remembers the bytes of a request that Node has parsed, if it is a plain GET without credentials. */
-  learn(incoming: IncomingMessage): void {
-    const text = this.#handedOver.get(incoming.socket)
-    if (text === undefined) return
+  /**
+   * Call it for every request that Node has parsed, before its credentials are removed from its URL. The result, if
+   * there is one, remembers the request once its caller is identified.
+   */
+  prepareToLearn(incoming: IncomingMessage): ((caller: RequestCaller) => void) | undefined {
+    const bytes = this.#handedOver.get(incoming.socket)
+    if (bytes === undefined) return undefined
     this.#handedOver.delete(incoming.socket)
-    const { method, httpVersion, headers } = incoming
-    if (method !== 'GET' || httpVersion !== '1.1' || !/^keep-alive$/i.test(headers.connection ?? 'keep-alive')) return
-    if (
-      EXCLUDED_HEADERS.some((name) => headers[name] !== undefined) ||
-      userAgentAcceptsOnlyH1Hashes(headers['user-agent'])
-    )
-      return
-    const { anonymous, isLocalOnly } = this.#authenticator()
-    const view = anonymous?.view
-    if (view === undefined || requestTargetMayHaveCredentials(incoming.url ?? '')) return
-    if (isLocalOnly && isForwardedFromAnotherMachine(headers)) return
-    const known = {
-      ...parseEtagAndGzipHeaders(incoming),
-      key: getResponseCacheKey(view, incoming),
-      viewId: view.id,
-      headers,
+    const parsed = ParsedRequest.from(bytes, incoming)
+    if (parsed === undefined) return undefined
+    return ({ view }) => {
+      const key = this.#responseCache.getKey(view, incoming)
+      if (key === undefined) return
+      const size = ENTRY_BYTES + key.length + bytes.length
+      this.#known.set(digestRequest(bytes), { parsed, key, viewId: view.id }, { size })
     }
-    this.#known.set(text, known, { size: 3 * text.length + 256 })
+  }
+
+  /** The request that had these bytes, if they still identify the same caller. */
+  #findAuthenticated(bytes: Buffer): KnownRequest | undefined {
+    if (bytes.length > MAX_REQUEST_BYTES) return undefined
+    const digest = digestRequest(bytes)
+    const known = this.#known.get(digest)
+    if (known === undefined) return undefined
+    // Credentials expire, and a reload gives every caller another view, or none.
+    if (this.#identify(known.parsed, bytes)?.view.id === known.viewId) return known
+    this.#known.delete(digest)
+    return undefined
+  }
+
+  /** Undefined for a caller that is rejected, or whose JWT must be verified first. The HTTP server handles both. */
+  #identify(parsed: ParsedRequest, bytes: Buffer): RequestCaller | undefined {
+    const authenticator = this.#authenticator()
+    if (authenticator.identify === undefined) return authenticator.anonymous
+    const caller = tryOrUndefined(() => authenticator.identify?.(parsed.readCredentials(bytes)))
+    if (!(caller instanceof Promise)) return caller
+    caller.catch(() => undefined)
+    return undefined
   }
 }
 
+/** Requests may have tokens, so only their digests are kept and compared. */
+function digestRequest(bytes: Buffer): string {
+  return hash('sha256', bytes, 'latin1')
+}
+
 /** True for exactly one complete request head: then the first request that Node parses is this one. */
-function isWholeRequest(text: string): boolean {
-  return text.length <= MAX_REQUEST_BYTES && /^GET [^\r\n]+(\r\n[^\r\n]+)+\r\n\r\n$/.test(text)
+function isWholeRequest(bytes: Buffer): boolean {
+  return bytes.length <= MAX_REQUEST_BYTES && /^GET [^\r\n]+(\r\n[^\r\n]+)+\r\n\r\n$/.test(bytes.toString('latin1'))
 }
 
 let dateAtMs = 0

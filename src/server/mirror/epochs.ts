@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { maxEntries } from '../../base/max-entries.ts'
+import { createFreshnessCheck } from './freshness.ts'
 import { addResponseCacheCondition, type ValueWithCacheOutcome } from './request-context.ts'
 
 /** The time between two changes of a provider, a module or a module version. */
@@ -9,6 +10,8 @@ export interface ItemCacheValidityEpoch {
 }
 
 const MAX_NAMES = 5_000
+/** No epoch ends when someone deletes or damages a stored file, so a result that needs one is checked this often. */
+const FILE_CHECK_INTERVAL_MS = 1_000
 
 /**
  * Invalidates values that are derived from shared data, such as rendered responses. A reader gets the epoch first, and
@@ -43,4 +46,14 @@ export function limitToEpoch<T>(
   result: ValueWithCacheOutcome<T>,
 ): ValueWithCacheOutcome<T> {
   return addResponseCacheCondition(result, () => epoch.isCurrent)
+}
+
+/** Like `limitToEpoch`, for a result that has just found its files in the store. It also expires after a second. */
+export function limitToEpochAndFiles<T>(
+  epoch: ItemCacheValidityEpoch,
+  now: () => number,
+  result: ValueWithCacheOutcome<T>,
+): ValueWithCacheOutcome<T> {
+  const isRecent = createFreshnessCheck(now(), FILE_CHECK_INTERVAL_MS, now)
+  return limitToEpoch(epoch, addResponseCacheCondition(result, isRecent))
 }

@@ -61,6 +61,18 @@ export interface ValueWithCacheOutcome<T> {
    * work. Missing if that is unknown. Holds little memory.
    */
   readonly isCurrent?: () => boolean
+  /** Records another use. The response cache calls it each time that it repeats the result. Holds little memory. */
+  readonly onRepeat?: (() => void) | undefined
+}
+
+/** The `isCurrent` of a result that does not expire. A top-level function, so that it keeps nothing in memory. */
+export function neverExpires(): true {
+  return true
+}
+
+/** The same result, but not for the response cache. */
+export function withoutResponseCache<T>({ isCurrent: _, ...result }: ValueWithCacheOutcome<T>): ValueWithCacheOutcome<T> {
+  return result
 }
 
 /** The same result, current only while `condition` is true as well. */

@@ -56,7 +56,7 @@ export async function openPublicServer(mirror: AssembledMirror, options: PublicS
     isInHouse: (host) => mirror.inHouse.has(host),
     countDownloads: (item) => mirror.usage.of(item).hits,
   })
-  const responseCache = new HotResponseCache(recorder)
+  const responseCache = new HotResponseCache(recorder, instanceId)
   const socketFastPath = new SocketFastPath({
     responseCache,
     authenticator,

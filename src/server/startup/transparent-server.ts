@@ -51,7 +51,7 @@ export async function openTransparentServer(
   if (identity !== undefined)
     metrics.onRead(() => metrics.instance.setCertificateExpiry('transparent', identity.certificatePem()))
   // The main listener's cache has responses that this listener must not serve.
-  const responseCache = new HotResponseCache(handlerParts.recorder)
+  const responseCache = new HotResponseCache(handlerParts.recorder, appParts.instanceId)
   const app = createTransparentApp({ ...appParts, responseCache, hosts, gitHosts: () => config.git })
   const handle = createPublicRequestHandler(app, {
     ...handlerParts,

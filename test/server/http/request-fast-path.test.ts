@@ -8,7 +8,7 @@ import { createPublicRequestHandler } from '../../../src/server/http/public-requ
 import { createRequestFastPath } from '../../../src/server/http/request-fast-path.ts'
 import { getRequestLogContext, type HonoNodeEnv } from '../../../src/server/http/requests/request-log-context.ts'
 import { RequestLogAndMetricsRecorder } from '../../../src/server/http/requests/request-recorder.ts'
-import { getResponseCacheKey, HotResponseCache } from '../../../src/server/http/responses/hot-response-cache.ts'
+import { HotResponseCache } from '../../../src/server/http/responses/hot-response-cache.ts'
 import { sendMetadataResponse } from '../../../src/server/http/responses/metadata-response.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
 import { createRecordingLog, unrestrictedView } from '../mirror/parts-fixture.ts'
@@ -56,7 +56,7 @@ beforeEach(async () => {
   const recording = createRecordingLog()
   lines = recording.lines
   const recorder = new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: recording.log, metrics })
-  responseCache = new HotResponseCache(recorder)
+  responseCache = new HotResponseCache(recorder, 'this-mirror')
   const requestFastPath = createRequestFastPath(responseCache)
   const server = createServer(
     createPublicRequestHandler(createApp(), { ...noAuthListenerParts, recorder, requestFastPath }),
@@ -138,6 +138,13 @@ describe('the fast path for repeated metadata requests', () => {
     expect(appRequests).toBe(2)
   })
 
+  it('serves another mirror from the cache, unless its request has passed through this mirror before', async () => {
+    for (const hops of ['other', 'another']) await send({ 'Terramirror-Hops': hops })
+    expect(appRequests).toBe(1)
+    await send({ 'Terramirror-Hops': 'this-mirror, other' })
+    expect(appRequests).toBe(2)
+  })
+
   it('never caches the response to a URL with a query string', async () => {
     await send({}, `${PATH}?x`)
     await send({}, `${PATH}?x`)
@@ -146,12 +153,12 @@ describe('the fast path for repeated metadata requests', () => {
 
   it('does not share cached responses between callers who may see different items', async () => {
     await send()
-    const incoming = { headers: { host: `127.0.0.1:${port}` }, url: PATH } as IncomingMessage
+    const incoming = { method: 'GET', headers: { host: `127.0.0.1:${port}` }, url: PATH } as IncomingMessage
     const negotiation = { ifNoneMatch: undefined, gzip: false }
-    expect(responseCache.find(getResponseCacheKey(unrestrictedView, incoming), negotiation)).toBeDefined()
-    expect(
-      responseCache.find(getResponseCacheKey({ ...unrestrictedView, id: 'other' }, incoming), negotiation),
-    ).toBeUndefined()
+    const find = (id: string) =>
+      responseCache.find(responseCache.getKey({ ...unrestrictedView, id }, incoming) ?? '', negotiation)
+    expect(find(unrestrictedView.id)).toBeDefined()
+    expect(find('other')).toBeUndefined()
   })
 })
 

@@ -40,7 +40,7 @@ async function start(idleMs: number): Promise<void> {
   parsed = 0
   sockets = []
   const recorder = new RequestLogAndMetricsRecorder({ ...STUB_REQUEST_RECORDER_PARTS, log: recording.log, metrics })
-  const responseCache = new HotResponseCache(recorder)
+  const responseCache = new HotResponseCache(recorder, 'this-mirror')
   fastPath = new SocketFastPath({ ...noAuthListenerParts, responseCache, idleMs })
   const handle = createPublicRequestHandler(createApp(responseCache), {
     ...noAuthListenerParts,
@@ -248,14 +248,15 @@ describe("the socket fast path's fallback to Node's HTTP server", () => {
     ['a cookie', `${HEADERS}Cookie: a=b\r\n`],
     ['a body', `${HEADERS}Content-Length: 0\r\n`],
     ['Connection: close', `${HEADERS}Connection: close\r\n`],
-    ['Terramirror-Hops', `${HEADERS}Terramirror-Hops: other\r\n`],
+    ['another mirror', `${HEADERS}Terramirror-Hops: other\r\n`],
+    ['a loop', `${HEADERS}Terramirror-Hops: this-mirror, other\r\n`],
     ['Expect: 100-continue', `${HEADERS}Expect: 100-continue\r\n`],
   ])('a request is learned for the fast path only if its headers are harmless: %s', async (what, headers) => {
     await primeFastPath()
     const request = `GET /documents/some.json HTTP/1.1\r\n${headers}\r\n`
     for (let each = 0; each < 2; each++) await sendOnce(request)
     // Requests with significant headers are never learned. Others take the fast path the second time.
-    expect(parsed).toBe(['another header', 'a wish to stay'].includes(what) ? 1 : 2)
+    expect(parsed).toBe(['another header', 'a wish to stay', 'a token', 'another mirror'].includes(what) ? 1 : 2)
   })
 
   it('HEAD, POST, HTTP/1.0 and malformed requests get the usual responses from Node', async () => {

@@ -1,3 +1,4 @@
+import type { IncomingHttpHeaders } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import type { Context } from 'hono'
 import { RELATIVE_LINKS_HEADER } from '../../../terraform/protocol/client-profile.ts'
@@ -25,7 +26,7 @@ export function getMirrorBaseUrl({ env }: { env: HonoNodeEnv['Bindings'] }, publ
  * names, and not every client can reach all of them.
  */
 export function findMatchingPublicUrl({ env }: Context<HonoNodeEnv>, publicUrl: string | undefined): URL | undefined {
-  if (publicUrl === undefined || env.incoming.headers[RELATIVE_LINKS_HEADER] !== undefined) return undefined
+  if (publicUrl === undefined || wantsRelativeLinks(env.incoming.headers)) return undefined
   const base = new URL(publicUrl)
   return URL.parse(`${base.protocol}//${env.incoming.headers.host}`)?.host === base.host ? base : undefined
 }
@@ -63,6 +64,20 @@ function findDirectUrl(context: Context<HonoNodeEnv>, parts: LinkParts, atAnyNam
   const isDirect = parts.isSidecar
     ? headers.host === `127.0.0.1:${socket.localPort}`
     : atAnyName && (socket as TLSSocket).encrypted && !parts.behindTlsProxy
-  if (!isDirect || PROXY_HEADERS.some((name) => name in headers)) return undefined
+  if (!isDirect || hasProxyHeader(headers)) return undefined
   return findMatchingPublicUrl(context, getMirrorBaseUrl(context, undefined).href)
+}
+
+/** What `toAbsoluteLink` reads of a request's headers besides `Host`, for a cache key. */
+export function describeLinkHeaders(headers: IncomingHttpHeaders): string {
+  if (wantsRelativeLinks(headers)) return 'relative'
+  return hasProxyHeader(headers) ? 'proxied' : 'direct'
+}
+
+function wantsRelativeLinks(headers: IncomingHttpHeaders): boolean {
+  return headers[RELATIVE_LINKS_HEADER] !== undefined
+}
+
+function hasProxyHeader(headers: IncomingHttpHeaders): boolean {
+  return PROXY_HEADERS.some((name) => name in headers)
 }

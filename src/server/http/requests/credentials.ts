@@ -16,7 +16,9 @@ const FILE_NAME = /^[^?]*\/([^/?]*)/
  * Reads the credentials of a request, and removes any in its path from `incoming.url`, so that no route, message or
  * cache key can contain them.
  */
-export function extractRequestCredentials(incoming: IncomingMessage): RequestCredentials {
+export function extractRequestCredentials(
+  incoming: Pick<IncomingMessage, 'method' | 'url' | 'headers'>,
+): RequestCredentials {
   const { url = '', headers } = incoming
   const [prefix = '', pathToken] = PATH_TOKEN.exec(url) ?? []
   const rest = url.slice(prefix.length)
@@ -30,11 +32,6 @@ export function extractRequestCredentials(incoming: IncomingMessage): RequestCre
       : undefined
   const requiredIdentity = headers[EXPECTED_IDENTITY_HEADER]?.toString()
   return { token: readToken(headers.authorization), pathToken, link, linkFile, session, requiredIdentity }
-}
-
-/** True if a request target may contain a token or a signed link. */
-export function requestTargetMayHaveCredentials(url: string): boolean {
-  return url.startsWith('/t/') || url.includes('/~')
 }
 
 /** With Basic, the token is the password and the user name is ignored. Without a password, it is the user name. */

@@ -22,11 +22,13 @@ export function countOriginEquivalentBytes(response: SentResponse, isInHouse: (h
  * item for this request or for a warm. `countDownloads` includes this download.
  */
 export function isRepeatedDownload(
-  { fields, outcome, gitPack }: Pick<RequestLogContext, 'fields' | 'outcome' | 'gitPack'>,
+  { route, fields, outcome, gitPack }: Pick<RequestLogContext, 'route' | 'fields' | 'outcome' | 'gitPack'>,
   countDownloads: (item: string) => number,
 ): boolean {
   // Other clients may have joined the fetch that this request started.
   if (outcome === 'miss') return false
+  // This is metadata, although it names a platform.
+  if (route.endsWith('/download/:os/:arch')) return false
   const { provider, module, program, repository, version, platform } = fields
   if (repository !== undefined) return gitPack?.isFirst === false
   if (module !== undefined) return countDownloads(`${module} ${version}`) > 1

@@ -11,6 +11,7 @@ import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { ANY_VERSION, newestMatchingModuleVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { formatModuleVersionId, type ModuleVersionId } from '../../cache/item-name.ts'
 import type { ModuleService } from '../../mirror/modules/module-service.ts'
+import { addResponseCacheCondition } from '../../mirror/request-context.ts'
 import { addressOrVersionNotFoundError } from '../../mirror/visibility/not-found-errors.ts'
 import { type LinkParts, toAbsoluteLink } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
@@ -24,7 +25,7 @@ import { getRequestLogContext, type HonoNodeEnv, recordMatchedRoute } from '../r
 import { respondToArchiveHead, sendArchive } from '../responses/archive-response.ts'
 import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { formatModuleDownloadLink } from '../responses/links.ts'
-import { sendMetadataResponse } from '../responses/metadata-response.ts'
+import { sendMetadataResponse, sendRenderedResponse } from '../responses/metadata-response.ts'
 
 const MEDIA_TYPE = 'application/gzip'
 /** A module archive is sent only once it is complete. */
@@ -75,22 +76,19 @@ export function createModuleRegistryRoutes(
     })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
-    const logContext = recordMatchedRoute(context)
+    recordMatchedRoute(context)
     const id = parseRequestedModuleVersion(context)
-    const { value, outcome, reason } = await modules.locate(
-      getCallerAccessView(context),
-      id,
-      createClientRequestContext(context, parts),
-    )
+    const result = await modules.locate(getCallerAccessView(context), id, createClientRequestContext(context, parts))
+    const { value, outcome } = result
     const signed = signLinkForCaller(context, formatLinkScope(id, value.digest))
-    logContext.outcome = outcome
-    if (reason !== undefined) logContext.error = reason
-    return context.body(null, 204, {
+    const headers = {
       'X-Terraform-Get': toAbsoluteLink(context, parts, formatModuleDownloadLink(value, signed)),
       ...(value.followsBranch !== undefined && { [FOLLOWS_BRANCH_HEADER]: String(value.followsBranch) }),
       'Cache-Control': getCacheControlHeader(context, 'document'),
       'Terramirror-Cache': outcome,
-    })
+    }
+    const location = addResponseCacheCondition(result, signed?.isCurrent)
+    return sendRenderedResponse(context, location, { headers }, responseCache)
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/archives/:digest/:filename', async (context) => {

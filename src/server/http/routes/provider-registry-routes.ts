@@ -3,6 +3,7 @@ import { parseSha256OrThrow } from '../../../terraform/protocol/package-hash.ts'
 import { buildDownloadMetadata, buildProviderVersionsResponse } from '../../../terraform/protocol/provider-registry.ts'
 import { formatReleaseId } from '../../cache/item-name.ts'
 import { EMPTY_SIGNATURE } from '../../mirror/providers/substitute-files.ts'
+import { addResponseCacheCondition } from '../../mirror/request-context.ts'
 import { type LinkParts, toAbsoluteLink } from '../requests/base-url.ts'
 import { getCacheControlHeader, getCallerAccessView, signLinkForCaller } from '../requests/caller.ts'
 import { createClientRequestContext, withoutIdleTimeout } from '../requests/client-request-context.ts'
@@ -16,7 +17,7 @@ import { type HonoNodeEnv, recordMatchedRoute } from '../requests/request-log-co
 import { isGoUserAgent } from '../requests/user-agent.ts'
 import type { HotResponseCache } from '../responses/hot-response-cache.ts'
 import { buildProviderDownloadLinks } from '../responses/links.ts'
-import { sendMetadataResponse } from '../responses/metadata-response.ts'
+import { sendMetadataResponse, sendRenderedResponse } from '../responses/metadata-response.ts'
 import { servePackageArchive } from './package-archive.ts'
 
 /**
@@ -69,24 +70,20 @@ export function createProviderRegistryRoutes(
     // Without a link, a client requests this URL again as the signature, and sends no token. Mirrors do not.
     const needsSignatureLink = signed !== undefined && requestContext.hops.length === 0
     const value = buildDownloadMetadata(document, { ...fields, links, needsSignatureLink })
-    return sendMetadataResponse(context, { ...result, value }, undefined, ['User-Agent'])
+    const metadata = { ...addResponseCacheCondition(result, signed?.isCurrent), value }
+    return sendMetadataResponse(context, metadata, responseCache, ['User-Agent'])
   })
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {
-    const logContext = recordMatchedRoute(context)
+    recordMatchedRoute(context)
     const path = context.req.param()
     const isMissingSignature = path.digest === 'none' && path.filename.endsWith('.sig')
     const digest = isMissingSignature ? EMPTY_SIGNATURE : parseSha256OrThrow(path.digest)
     const id = parseRequestedProviderRelease(context)
     const view = getCallerAccessView(context, formatReleaseId(id))
-    const { value, outcome } = await providers.readChecksums(
-      view,
-      id,
-      digest,
-      createClientRequestContext(context, parts),
-    )
-    logContext.outcome = outcome
-    return context.body(Uint8Array.from(value), 200, fileHeaders(context, value, digest, outcome))
+    const result = await providers.readChecksums(view, id, digest, createClientRequestContext(context, parts))
+    const rendered = { headers: fileHeaders(context, digest, result.outcome), bytes: Buffer.from(result.value) }
+    return sendRenderedResponse(context, result, rendered, responseCache)
   })
 
   routes.get('/:hostname/:namespace/:type/:version/archives/:platform/:filename', async (context) => {
@@ -109,15 +106,9 @@ export function createProviderRegistryRoutes(
 }
 
 /** For signed bytes: no proxy may change them. Their path names their digest, so they never change. */
-function fileHeaders(
-  context: Context<HonoNodeEnv>,
-  bytes: Uint8Array,
-  digest: string,
-  outcome: string,
-): Record<string, string> {
+function fileHeaders(context: Context<HonoNodeEnv>, digest: string, outcome: string): Record<string, string> {
   return {
     'Content-Type': 'application/octet-stream',
-    'Content-Length': String(bytes.length),
     ETag: `"${digest}"`,
     'Cache-Control': getCacheControlHeader(context, 'file'),
     'Terramirror-Cache': outcome,

@@ -17,6 +17,13 @@ export interface PackagesFieldFilterParts {
   readonly log: Log
 }
 
+export interface FilteredPackagesField {
+  /** Unmodified, or undefined if it must not be passed on. */
+  readonly packages: JsonValue | undefined
+  /** The `h1:` of a cached archive is still being computed, and may confirm or contradict the field. */
+  readonly lacksHashes: boolean
+}
+
 /** Compares the unsigned `packages` field of an origin's download metadata with what the mirror has verified. */
 export class PackagesFieldFilter {
   readonly #parts: PackagesFieldFilterParts
@@ -26,15 +33,17 @@ export class PackagesFieldFilter {
     this.#parts = parts
   }
 
-  /** Returns `packages` unmodified, or undefined if it must not be passed on. Logs each release's reason once. */
-  async filter(id: PackageId, packages: JsonValue, release: ProviderReleaseRecord): Promise<JsonValue | undefined> {
+  /** Logs each release's reason for omitting the field once. */
+  async filter(id: PackageId, packages: JsonValue, release: ProviderReleaseRecord): Promise<FilteredPackagesField> {
+    const known = await this.#knownPackages(id, release)
+    const lacksHashes = known.values().some(({ size, h1 }) => size !== undefined && h1 === undefined)
     const fault = findPackagesFieldProblem(packages, {
       platform: formatPlatform(id.platform),
-      known: await this.#knownPackages(id, release),
+      known,
       files: new Set(release.files.map(({ digest }) => digest)),
       unproven: this.#parts.sources.isSealed(id.address.hostname) ? 'refuse' : 'pass',
     })
-    if (fault === undefined) return packages
+    if (fault === undefined) return { packages, lacksHashes }
     const name = formatReleaseId(id)
     if (this.#reported.get(name) !== fault) {
       this.#reported.set(name, fault)
@@ -43,7 +52,7 @@ export class PackagesFieldFilter {
         'omitted the "packages" field of an origin from a download response',
       )
     }
-    return undefined
+    return { packages: undefined, lacksHashes }
   }
 
   async #knownPackages(

@@ -46,7 +46,7 @@ export class ParentUseReporter {
   }
 
   /** Works in the background, at most once in the lifetime of a version list. */
-  report(id: PackageId, { hops, isProbe }: RequestContext): void {
+  report(id: PackageId, { hops, isProbe }: Pick<RequestContext, 'hops' | 'isProbe'>): void {
     const { sources, freshness, now, log } = this.#parts
     const { hostname } = id.address
     const parent = sources.parentOf?.(hostname)

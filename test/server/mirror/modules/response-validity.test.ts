@@ -150,6 +150,21 @@ describe("the validity of a module's version list", () => {
   })
 })
 
+it.each([
+  ['branch', true],
+  ['tag', false],
+])("a module's location is not repeated once its %s must be checked again", async (_ref, moving) => {
+  const parts = createModuleTestParts()
+  Object.assign(parts.upstream, { commit: 'a'.repeat(40), moving })
+  const locate = () => parts.modules.locate(unrestrictedView, createAcmeModuleId('net'), createTestContext())
+  expect((await locate()).isCurrent).toBeUndefined()
+  parts.clock.advance(testFreshness.freshForMs - 1)
+  const { isCurrent } = await locate()
+  expect(isCurrent?.()).toBe(true)
+  parts.clock.advance(1)
+  expect(isCurrent?.()).toBe(false)
+})
+
 describe("a module's version list in the response cache", () => {
   const openFleet = useFleetS3Server('memory')
   const ADDRESS = `${REGISTRY_HOST}/${NET_MODULE}`

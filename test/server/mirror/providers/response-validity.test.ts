@@ -221,6 +221,42 @@ describe('caching of VERSION.json', () => {
   })
 })
 
+describe('caching of download metadata', () => {
+  const id = { ...widgetV1ReleaseId, platform: parsePlatform('linux_amd64') }
+  const request = ({ providers }: ProviderTestParts) => providers.getDownload(unrestrictedView, id, createTestContext())
+
+  it('download metadata is not repeated past the freshness period of its release', async () => {
+    const parts = await withCachedMetadata()
+    parts.clock.advance(testFreshness.freshForMs - 1)
+    const { isCurrent } = await request(parts)
+    expect(isCurrent?.()).toBe(true)
+    parts.clock.advance(1)
+    expect(isCurrent?.()).toBe(false)
+  })
+
+  it('a packages field is not repeated while the h1 hash that may contradict it is being computed', async () => {
+    const computed = Promise.withResolvers<void>()
+    const h1 = parsePackageHash(`h1:${'T'.repeat(43)}=`)
+    if (h1 === undefined) throw new Error('not a hash')
+    const hasher = { ...createFakeHasher(), hash: () => computed.promise.then(() => ({ hashes: [h1] })) }
+    const parts = createProviderTestParts({ hasher })
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
+    const hashes = [`zh:${parts.upstream.digest('1.0.0', 'linux_amd64')}`, `h1:${'A'.repeat(43)}=`]
+    parts.upstream.transformRelease = ({ platforms, checksums }) => ({
+      checksums,
+      platforms: platforms.map((each) =>
+        each.kind === 'found' ? { ...each, document: { ...each.document, packages: { linux_amd64: { hashes } } } } : each,
+      ),
+    })
+    await download(parts)
+    const early = await request(parts)
+    expect([early.value.packages, early.isCurrent]).toEqual([{ linux_amd64: { hashes } }, undefined])
+    computed.resolve()
+    await expect.poll(async () => (await request(parts)).isCurrent?.()).toBe(true)
+    expect((await request(parts)).value.packages).toBeUndefined()
+  })
+})
+
 it.each(lists)('the %s response is invalidated when a request for a new version refreshes the list', async (route) => {
   const parts = await withCachedMetadata()
   const cached = await getCacheable(parts, route)

@@ -1,6 +1,6 @@
 import { gunzipSync } from 'node:zlib'
 import { expect, test } from 'vitest'
-import { RenderedJsonResponse } from '../../../../src/server/http/responses/rendered-json-response.ts'
+import { RenderedJsonResponse } from '../../../../src/server/http/responses/rendered-response.ts'
 
 const compress = (value: string) => new RenderedJsonResponse({ value, outcome: 'hit' }, 'no-cache').compressed
 
