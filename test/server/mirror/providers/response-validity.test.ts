@@ -240,17 +240,18 @@ describe('caching of download metadata', () => {
     if (h1 === undefined) throw new Error('not a hash')
     const hasher = { ...createFakeHasher(), hash: () => computed.promise.then(() => ({ hashes: [h1] })) }
     const parts = createProviderTestParts({ hasher })
-    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'], bytes: () => Buffer.alloc(8) })
     const hashes = [`zh:${parts.upstream.digest('1.0.0', 'linux_amd64')}`, `h1:${'A'.repeat(43)}=`]
+    const packages = { linux_amd64: { hashes, package_size: 8 } }
     parts.upstream.transformRelease = ({ platforms, checksums }) => ({
       checksums,
       platforms: platforms.map((each) =>
-        each.kind === 'found' ? { ...each, document: { ...each.document, packages: { linux_amd64: { hashes } } } } : each,
+        each.kind === 'published' ? { ...each, document: { ...each.document, packages } } : each,
       ),
     })
     await download(parts)
     const early = await request(parts)
-    expect([early.value.packages, early.isCurrent]).toEqual([{ linux_amd64: { hashes } }, undefined])
+    expect([early.value.packages, early.isCurrent]).toEqual([packages, undefined])
     computed.resolve()
     await expect.poll(async () => (await request(parts)).isCurrent?.()).toBe(true)
     expect((await request(parts)).value.packages).toBeUndefined()
