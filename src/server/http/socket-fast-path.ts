@@ -142,7 +142,7 @@ export class SocketFastPath {
 
 /** Requests may have tokens, so only their digests are kept and compared. */
 function digestRequest(bytes: Buffer): string {
-  return hash('sha256', bytes, 'latin1')
+  return hash('sha256', bytes, 'base64')
 }
 
 /** True for exactly one complete request head: then the first request that Node parses is this one. */

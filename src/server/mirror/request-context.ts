@@ -71,7 +71,10 @@ export function neverExpires(): true {
 }
 
 /** The same result, but not for the response cache. */
-export function withoutResponseCache<T>({ isCurrent: _, ...result }: ValueWithCacheOutcome<T>): ValueWithCacheOutcome<T> {
+export function withoutResponseCache<T>({
+  isCurrent: _,
+  ...result
+}: ValueWithCacheOutcome<T>): ValueWithCacheOutcome<T> {
   return result
 }
 

@@ -26,12 +26,7 @@ const PROVIDER = `${REGISTRY_HOST}/${WIDGET_PROVIDER}`
 const MODULE = `${REGISTRY_HOST}/${NET_MODULE}`
 const DOWNLOAD = downloadMetadataPath(WIDGET_PROVIDER, '1.0.0', LINUX_PLATFORM)
 const LOCATION = moduleDownloadPath(NET_MODULE, '1.0.0')
-const ROUTES = [
-  { route: 'download', address: PROVIDER },
-  { route: 'sums', address: PROVIDER },
-  { route: 'signature', address: PROVIDER },
-  { route: 'location', address: MODULE },
-] as const
+const BAN = { policy: { versions: { [PROVIDER]: '!= 1.0.0', [MODULE]: '!= 1.0.0' } } }
 
 const openFleet = useFleetS3Server('memory')
 
@@ -76,15 +71,19 @@ async function request(mirror: TestMirror, path: string, headers: Record<string,
 }
 
 /** Repeats a request until the response cache serves it. */
-function requestCached(...args: Parameters<typeof request>) {
-  return vi.waitFor(
-    async () => {
-      const response = await request(...args)
-      expect(response.isRepeated).toBe(true)
-      return response
-    },
-    { interval: 1, timeout: 20_000 },
-  )
+async function requestCached(...args: Parameters<typeof request>) {
+  let response = await request(...args)
+  const isRepeated = async () => {
+    response = await request(...args)
+    return response.isRepeated
+  }
+  await expect.poll(isRepeated, { interval: 1 }).toBe(true)
+  return response
+}
+
+/** One request after another, because `request` cannot tell concurrent ones apart. */
+function requestEach(mirror: TestMirror, paths: Record<string, string>, send = request) {
+  return Array.fromAsync(Object.values(paths), (path) => send(mirror, path))
 }
 
 async function run(mirror: TestMirror, ...args: string[]): Promise<void> {
@@ -92,45 +91,59 @@ async function run(mirror: TestMirror, ...args: string[]): Promise<void> {
   expect(code, stdout + stderr).toBe(0)
 }
 
-describe.each(ROUTES)('a cached $route response', ({ route, address }) => {
-  it("equals the app's response, and notices a deleted file after a second", async () => {
+describe("the cached responses for a download, its checksums, its signature and a module's location", () => {
+  const forEachRoute = (response: object) => [response, response, response, response]
+
+  it("equal the app's responses, and notice a deleted file after a second", async () => {
     const { origin, clock, mirror, paths } = await start({ upstream: { retries: 0 } })
-    const cached = await requestCached(mirror, paths[route])
+    const cached = await requestEach(mirror, paths, requestCached)
     clock.advance(1_000)
-    expect(await request(mirror, paths[route])).toEqual({ ...cached, isRepeated: false })
-    const namesDigest = route === 'location' ? cached.headers['x-terraform-get'] : paths[route].replace(DOWNLOAD, paths.sums)
-    await rm(getBlobFilePath(mirror, /[0-9a-f]{64}/.exec(String(namesDigest))?.[0] ?? ''))
+    expect(await requestEach(mirror, paths)).toEqual(cached.map((response) => ({ ...response, isRepeated: false })))
+    const location = (await mirror.request(LOCATION)).headers['x-terraform-get']
+    for (const link of [paths.sums, paths.signature, String(location)])
+      await rm(getBlobFilePath(mirror, /[0-9a-f]{64}/.exec(link)?.[0] ?? ''))
     await origin[Symbol.asyncDispose]()
     clock.advance(1_000)
-    expect((await request(mirror, paths[route])).status).toBe(502)
+    expect(await requestEach(mirror, paths)).toMatchObject(forEachRoute({ status: 502 }))
   })
 
-  it('ends at once with a ban, an accepted change and a purge', async () => {
+  it('end at once with a ban', async () => {
+    const { mirror, paths } = await start()
+    await requestEach(mirror, paths, requestCached)
+    await mirror.reload(BAN)
+    expect(await requestEach(mirror, paths)).toMatchObject(forEachRoute({ status: 404 }))
+  })
+
+  it('end at once with an accepted change', async () => {
     const { origin, mirror, paths } = await start()
-    await requestCached(mirror, paths[route])
-    await mirror.reload({ policy: { versions: { [address]: '!= 1.0.0' } } })
-    expect((await request(mirror, paths[route])).status).toBe(404)
-    await mirror.reload({})
-    await requestCached(mirror, paths[route])
+    const [download, , , location] = await requestEach(mirror, paths, requestCached)
     await publish(origin, 'second')
-    await run(mirror, 'refresh', `${address}@1.0.0`, '--accept', '--yes')
-    expect((await request(mirror, paths[route])).isRepeated).toBe(false)
-    const changed = await install(mirror)
-    await requestCached(mirror, changed[route])
-    await run(mirror, 'purge', `${address}@1.0.0`, '--yes')
-    expect((await request(mirror, changed[route])).isRepeated).toBe(false)
+    for (const address of [PROVIDER, MODULE]) await run(mirror, 'refresh', `${address}@1.0.0`, '--accept')
+    const changed = await requestEach(mirror, paths)
+    expect(changed).toMatchObject(forEachRoute({ isRepeated: false }))
+    expect(changed[0]?.body).not.toBe(download?.body)
+    expect(changed[3]?.headers).not.toEqual(location?.headers)
   })
 
-  it('ends as soon as a replica learns that another one has purged the version', async () => {
+  it('end at once with a purge', async () => {
+    const { origin, mirror, paths } = await start({ upstream: { retries: 0 } })
+    await requestEach(mirror, paths, requestCached)
+    await origin[Symbol.asyncDispose]()
+    for (const address of [PROVIDER, MODULE]) await run(mirror, 'purge', `${address}@1.0.0`, '--forget', '--yes')
+    for (const { status } of await requestEach(mirror, paths)) expect(status).toBeGreaterThanOrEqual(400)
+  })
+
+  it('end as soon as a replica learns that another one has purged the version', async () => {
     await using fleet = await openFleet()
     await publish(fleet.origin)
-    const replica = await fleet.start({ now: createClock().now })
+    const replica = await fleet.start({ now: createClock().now, config: { upstream: { retries: 0 } } })
     const other = await fleet.start()
     const paths = await install(replica)
-    await requestCached(replica, paths[route])
+    await requestEach(replica, paths, requestCached)
     await fleet.origin[Symbol.asyncDispose]()
-    await run(other, 'purge', `${address}@1.0.0`, '--forget', '--yes')
-    await expect.poll(async () => (await replica.request(paths[route])).status).toBeGreaterThanOrEqual(400)
+    for (const address of [PROVIDER, MODULE]) await run(other, 'purge', `${address}@1.0.0`, '--forget', '--yes')
+    for (const path of Object.values(paths))
+      await expect.poll(async () => (await replica.request(path)).status).toBeGreaterThanOrEqual(400)
   })
 })
 
@@ -172,16 +185,17 @@ describe('a repeated download or location', () => {
     const { mirror: parent } = await start()
     await using sidecar = await startSidecarOf(parent, REGISTRY_HOST)
     await install(sidecar)
-    await vi.waitFor(
-      async () => {
-        using report = vi.spyOn(ParentUseReporter.prototype, 'report')
-        expect((await request(sidecar, DOWNLOAD)).isRepeated).toBe(true)
-        expect(report).toHaveBeenCalledOnce()
-      },
-      { interval: 1, timeout: 20_000 },
-    )
-    await parent.reload({ policy: { versions: { [PROVIDER]: '!= 1.0.0', [MODULE]: '!= 1.0.0' } } })
-    for (const [path, address] of [[DOWNLOAD, PROVIDER], [LOCATION, MODULE]] as const) {
+    const countReports = async () => {
+      using report = vi.spyOn(ParentUseReporter.prototype, 'report')
+      return (await request(sidecar, DOWNLOAD)).isRepeated ? report.mock.calls.length : undefined
+    }
+    await expect.poll(countReports, { interval: 1 }).toBe(1)
+    await requestCached(sidecar, LOCATION)
+    await parent.reload(BAN)
+    for (const [path, address] of [
+      [DOWNLOAD, PROVIDER],
+      [LOCATION, MODULE],
+    ] as const) {
       await runAdminCommand(sidecar, 'refresh', address)
       expect((await request(sidecar, path)).status).toBe(404)
     }

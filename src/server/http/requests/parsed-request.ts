@@ -1,8 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { EXPECTED_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
 import type { RequestCredentials } from '../../access/caller-authenticator.ts'
-import { extractRequestCredentials } from './credentials.ts'
 import { type EtagAndGzipHeaders, parseEtagAndGzipHeaders } from '../responses/rendered-response.ts'
+import { extractRequestCredentials } from './credentials.ts'
 
 /** Requests with one of these headers are left to the HTTP server. */
 const EXCLUDED_HEADERS = ['cookie', 'content-length', 'expect', 'transfer-encoding', 'upgrade']

@@ -36,7 +36,7 @@ export class PackagesFieldFilter {
   /** Logs each release's reason for omitting the field once. */
   async filter(id: PackageId, packages: JsonValue, release: ProviderReleaseRecord): Promise<FilteredPackagesField> {
     const known = await this.#knownPackages(id, release)
-    const lacksHashes = known.values().some(({ size, h1 }) => size !== undefined && h1 === undefined)
+    const lacksHashes = [...known.values()].some(({ size, h1 }) => size !== undefined && h1 === undefined)
     const fault = findPackagesFieldProblem(packages, {
       platform: formatPlatform(id.platform),
       known,
