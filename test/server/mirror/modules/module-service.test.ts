@@ -76,7 +76,7 @@ describe('slow module fetches', () => {
     const gate = Promise.withResolvers<void>()
     upstream.beforeOpen = () => gate.promise
     const located = await modules.locate(unrestrictedView, net, createTestContext(50))
-    expect(located).toEqual({ value: { subfolder: 'sub', digest: undefined }, outcome: 'miss' })
+    expect([located.value, located.outcome]).toEqual([{ subfolder: 'sub', digest: undefined }, 'miss'])
     const opening = modules.openLatestArchive(unrestrictedView, net, createTestContext())
     gate.resolve()
     await using archive = (await opening).value
