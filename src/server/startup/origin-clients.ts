@@ -56,7 +56,12 @@ export class OriginClientPool implements AsyncDisposable {
 
   /** The client stays open until it is released or retired. */
   open(options: OriginClientOptions): OriginClient {
-    return this.#parts.config.parent ? this.parent() : this.#track(createOriginClient(options))
+    return this.#parts.config.parent ? this.parent() : this.openSeparate(options)
+  }
+
+  /** Like `open`, but the client has exactly these options, even in a sidecar. */
+  openSeparate(options: OriginClientOptions): OriginClient {
+    return this.#track(createOriginClient(options))
   }
 
   /** A reload may replace the result. */

@@ -33,6 +33,8 @@ export interface UpstreamMetadataRequest {
   readonly query?: string
   /** URL-encoded fields. They make the request a POST, which is sent only once. */
   readonly form?: string
+  /** No retry, no second request beside a slow one, and no wait for the end of a rate limit. */
+  readonly isSentOnce?: boolean
   /** Tells another mirror that no client needs the item. */
   readonly isProbe?: boolean
   /** The `Range` header. */

@@ -137,8 +137,7 @@ function gitSettings(
     // Follows redirects of the first request only. This also rules out alternates (objects in other repositories).
     ['http.followRedirects', 'initial'],
     ['http.sslCAInfo', files.ca],
-    // Some hosts recognize git by this prefix, and send everyone else a web page.
-    ['http.userAgent', `git/2.0 (${userAgent})`],
+    ['http.userAgent', formatGitUserAgent(userAgent)],
     ['http.lowSpeedLimit', '1000'],
     ['http.lowSpeedTime', '60'],
     ['credential.helper', ''],
@@ -147,6 +146,11 @@ function gitSettings(
     ['protocol.version', '2'],
     ...GIT_OBJECT_CONFIG,
   ]
+}
+
+/** Some hosts recognize git by this prefix, and send everyone else a web page. */
+export function formatGitUserAgent(userAgent: string): string {
+  return `git/2.0 (${userAgent})`
 }
 
 function credentialLines(credentials: ReadonlyMap<string, GitCredentials>): string {

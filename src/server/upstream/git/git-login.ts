@@ -20,6 +20,11 @@ export function listGitAuthHeaders(host: string, credentials: GitCredentials | u
   return [formatBasicAuthHeader(login), ...(credentials?.token === undefined ? [] : [`Bearer ${credentials.token}`])]
 }
 
+/** Hosts lock accounts after repeated failures, so the form that worked last goes first. */
+export function orderGitAuthHeaders(forms: readonly string[], accepted: string | undefined): string[] {
+  return [...new Set([...forms.filter((form) => form === accepted), ...forms])]
+}
+
 /** Bitbucket Cloud requires different user names for API tokens and access tokens. The default is GitHub's. */
 function tokenUser(host: string, token: string): string {
   if (host === 'bitbucket.org') return token.startsWith('ATAT') ? 'x-bitbucket-api-token-auth' : 'x-token-auth'

@@ -25,7 +25,7 @@ import {
   translateGitError,
 } from './git-failure.ts'
 import { type CommitFetchParts, type FetchedCommit, fetchCommitIntoNewRepository } from './git-fetch.ts'
-import { findGitHostLogin, listGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
+import { findGitHostLogin, listGitAuthHeaders, orderGitAuthHeaders, withPreemptiveGitAuth } from './git-login.ts'
 import { GitObjectReader } from './git-object-reader.ts'
 import { listRefsWithoutPost, resolveRemoteRef } from './git-refs.ts'
 import { GitWorkTree } from './git-work-tree.ts'
@@ -201,8 +201,7 @@ export class GitFetchSession {
   ): Promise<T> {
     const { workspace, proxy, env, acceptedAuthHeaders } = this.#parts
     const { url } = source
-    // Hosts lock accounts after repeated failures, so the form that worked last goes first.
-    const ordered = new Set([...forms.filter((form) => form === acceptedAuthHeaders.get(url.host)), ...forms])
+    const ordered = orderGitAuthHeaders(forms, acceptedAuthHeaders.get(url.host))
     for (const authorization of url.protocol === 'https:' ? ordered : []) {
       try {
         const result = await work(

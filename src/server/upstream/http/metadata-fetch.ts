@@ -28,6 +28,7 @@ export interface UpstreamMetadataFetchOptions {
   readonly hostHeaders?: HostHeaders | undefined
   readonly form?: string | undefined
   readonly query?: string | undefined
+  readonly isSentOnce?: boolean | undefined
   readonly maxRedirects: number
   readonly maxBytes: number
   readonly outlineDepth: number | undefined
@@ -67,7 +68,7 @@ export async function fetchMetadataWithRetries(
   rules: OriginRequestRules,
   options: UpstreamMetadataFetchOptions,
 ): Promise<UpstreamMetadataResponse> {
-  if (options.form !== undefined) {
+  if (options.isSentOnce || options.form !== undefined) {
     return await new UpstreamRequestRetrier({ ...options.retry, retries: 0, url: options.url, maxWaitMs: 0 }).run(() =>
       fetchOnce(rules, options),
     )

@@ -72,6 +72,8 @@ export interface OriginClientOptions {
   readonly retries: number
   /** Connections to each host, counted separately for metadata and archives. */
   readonly concurrency: number
+  /** Shares the pauses of rate limits with another client of the same hosts. */
+  readonly rateLimits?: HostRateLimitTracker
   readonly observer: UpstreamMetricsObserver
   readonly log: Log
   readonly random?: () => number
@@ -134,6 +136,7 @@ class GuardedOriginClient implements OriginClient {
       hostHeaders: request.hostHeaders,
       form: request.form,
       query: request.query,
+      isSentOnce: request.isSentOnce,
       maxRedirects,
       maxBytes,
       outlineDepth: request.outlineDepth,
@@ -228,7 +231,7 @@ function createRules(options: OriginClientOptions): OriginRequestRules {
     }),
     credentials: createUpstreamAuthSelector(options.hostname, options.token, options.hosts),
     withheld,
-    rateLimits: new HostRateLimitTracker(options.now ?? Date.now, withheld),
+    rateLimits: options.rateLimits ?? new HostRateLimitTracker(options.now ?? Date.now, withheld),
     observer: options.observer,
   }
 }

@@ -6,7 +6,10 @@ import type { OriginClientOptions } from '../http/origin-client.ts'
 import { createOutboundUrlGuard } from '../http/outbound-url-guard.ts'
 import { createTlsTrustStore } from '../http/tls-trust-store.ts'
 
-export type OriginGitFetcherOptions = Pick<GitFetcherOptions, 'workspaces' | 'limits' | 'allowFile' | 'onLoginRejected'>
+export type OriginGitFetcherOptions = Pick<
+  GitFetcherOptions,
+  'workspaces' | 'limits' | 'allowFile' | 'onLoginRejected' | 'openClient'
+>
 
 /** The fetcher for the repositories that an origin points to. It follows the rules of the origin's other requests. */
 export function createOriginGitFetcher(client: OriginClientOptions, git: OriginGitFetcherOptions): GitFetcher {

@@ -7,6 +7,7 @@ import {
   parseRepositoryAddress,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
+import type { RemoteRefListing } from '../git/advertised-refs-fetch.ts'
 import { isGitNotFoundError } from '../git/git-failure.ts'
 import type { GitCommandRunner } from '../git/git-session.ts'
 import type { RepositoryUpdateOptions } from '../git-repository-store.ts'
@@ -20,11 +21,8 @@ export interface ListOriginRefsOptions extends Pick<RepositoryUpdateOptions, 'on
 }
 
 /** The output of `git ls-remote`, and the URL that it came from. */
-interface Listed {
+interface Listed extends RemoteRefListing {
   readonly url: URL
-  readonly listing: string
-  /** See `RepositoryUpdateResult.isStale`. */
-  readonly isStale: boolean
 }
 
 /** Where a repository most likely is. Azure DevOps rejects `.git` after a name, and has no `_git/` in its ssh paths. */
