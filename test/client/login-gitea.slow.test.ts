@@ -1,6 +1,8 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { GitFetcher } from '../../src/server/upstream/git/git-fetcher.ts'
+import { REVALIDATE_GIT_REFS_HEADER } from '../../src/terraform/protocol/git-rules.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { type GiteaServer, startGitea } from '../fixtures/gitea.ts'
 import { type InProcessTestMirror, startMirror } from '../fixtures/mirror-fixture.ts'
@@ -67,5 +69,40 @@ describe.runIf(hasPrograms('gitea', 'git'))('sign-in at Gitea', () => {
     await configure()
     const response = await signInWithBrowser((url) => url.replace(/&nonce=[^&]+/, parameter))
     expect(response.json()).toMatchObject({ code: 'SIGN_IN_FAILED', error: expect.stringContaining('"nonce"') })
+  })
+
+  // This is not about signing in, but a second Gitea would take long to start.
+  test('checks of a repository at Gitea find a new commit, a moved tag and a revoked token', async () => {
+    const { host } = new URL(gitea.issuer)
+    await gitea.create('orgs/acme/repos', { name: 'net', private: true, auto_init: true, default_branch: 'main' })
+    const tag = () => gitea.create('repos/acme/net/tags', { tag_name: 'latest', target: 'main', message: 'annotated' })
+    await tag()
+    const { sha1: token } = await gitea.create('users/alice/tokens', { name: 'mirror', scopes: ['read:repository'] })
+    const git = { [host]: { include: ['acme/*'], address: gitea.address } }
+    await mirror.reload({ git, hosts: { [host]: { token, caFile: 'sso.pem' } } })
+    const path = `/git/${host}/acme/net.git/info/refs?service=git-upload-pack`
+    const check = () => mirror.request(path, { headers: { [REVALIDATE_GIT_REFS_HEADER]: 'true' } })
+    using connect = vi.spyOn(GitFetcher.prototype, 'connect')
+    const expectChecksWithoutGit = async () => {
+      await check()
+      connect.mockClear()
+      expect((await check()).headers['terramirror-cache']).toBe('hit')
+      expect(connect).not.toHaveBeenCalled()
+    }
+    await check()
+
+    await expectChecksWithoutGit()
+    const { commit } = await gitea.create('repos/acme/net/contents/main.tf', { content: btoa('# two') })
+    expect(String((await check()).body)).toContain(`${commit.sha} refs/heads/main`)
+
+    await expectChecksWithoutGit()
+    await gitea.delete('repos/acme/net/tags/latest')
+    await tag()
+    expect(String((await check()).body)).toContain(`${commit.sha} refs/tags/latest^{}`)
+
+    await expectChecksWithoutGit()
+    await gitea.delete('users/alice/tokens/mirror')
+    expect((await check()).headers['terramirror-cache']).toBe('stale')
+    expect(await mirror.metrics()).toContain(`terramirror_origin_failing{origin="git::${host}"} 1`)
   })
 })

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { readdir } from 'node:fs/promises'
+import { readdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
@@ -87,6 +87,21 @@ describe.skipIf(!ready)('git failures and edge cases', () => {
     expect(mirror.logLines).toContainEqual(
       expect.objectContaining({ repository: getGitItemName('changing'), tag: 'v1', to }),
     )
+  })
+
+  test('a list of refs that is too large to check without git is not downloaded twice at every check', async () => {
+    const repository = await testbed.publish('crowded')
+    const commit = repository.git('rev-parse', 'HEAD')
+    const pullRequests = Array.from({ length: 10_000 }, (_, n) => `${commit} refs/pull/${n}/${'x'.repeat(200)}\n`)
+    await writeFile(join(repository.path, '.git/packed-refs'), pullRequests.join(''))
+    testbed.origin.reset()
+    for (let round = 0; round < 4; round++) {
+      testbed.expire()
+      await mirror.request(`/git/${REGISTRY_HOST}/git/acme/crowded.git/info/refs?service=git-upload-pack`)
+    }
+    const withoutGit = testbed.origin.requests.map(({ headers }) => headers['git-protocol'] === undefined)
+    expect(withoutGit.filter(Boolean)).toHaveLength(1)
+    expect(withoutGit.at(-1)).toBe(false)
   })
 
   test('clones succeed while a branch is repeatedly rewritten and packs are consolidated', async () => {

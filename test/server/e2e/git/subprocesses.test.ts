@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { REVALIDATE_GIT_REFS_HEADER } from '../../../../src/terraform/protocol/git-rules.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { NO_PUBLIC_ROOTS_ENV, type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -113,6 +114,20 @@ describe.runIf(findGitHttpBackend())("the mirror's git subprocesses", () => {
     const commit = await repository.commit({ 'main.tf': '# two' })
     await runAdminCommand(mirror, 'refresh', getGitItemName('net'))
     expect(String((await mirror.request(REFS)).body)).toContain(commit)
+  })
+
+  test('a check that finds nothing new sends one request, and runs no git', async () => {
+    await using testbed = await GitTestbed.open()
+    await testbed.publish('net')
+    await using mirror = await spawnWith(testbed, NOTE_COMMAND)
+    const check = () => mirror.request(REFS, { headers: { [REVALIDATE_GIT_REFS_HEADER]: 'true' } })
+    const { body } = await check()
+    await check()
+    expect(await readNotes(testbed)).toContain('ls-remote')
+    testbed.origin.reset()
+    expect(await check()).toMatchObject({ body, headers: { 'terramirror-cache': 'hit' } })
+    expect(await readNotes(testbed)).toEqual([])
+    expect(testbed.origin.requests).toHaveLength(1)
   })
 
   test('git is started by the launcher process, because a fork would stall the server', async () => {

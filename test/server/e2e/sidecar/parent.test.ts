@@ -482,6 +482,23 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     await expect.poll(marks).toEqual(['hit', 'hit'])
   })
 
+  test('checks an unchanged repository with one request to its parent, and still sees a ban', async () => {
+    const { sidecar, network, parent, parentOptions } = await startPair()
+    await testbed.publish('settled')
+    const check = () => {
+      testbed.expire()
+      return sidecar.request(refsOf('settled'))
+    }
+    for (const _ of [1, 2]) await check()
+    const paths: string[] = []
+    network.fault = (path) => void paths.push(path)
+    expect((await check()).status).toBe(200)
+    expect(paths.filter((path) => path.includes('settled'))).toHaveLength(1)
+    const policy = { git: { exclude: [`${SHARED_REGISTRY_HOST}/git/acme/settled`] } }
+    await parent.reload(parentOptions({ policy }).config ?? {})
+    expect((await check()).status).toBe(404)
+  })
+
   test('tracks new commits on a pull request ref through its parent', async () => {
     const { sidecar } = await startPair()
     const repository = await testbed.publish('reviewed')

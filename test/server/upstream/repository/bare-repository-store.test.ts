@@ -1,102 +1,11 @@
-import { createReadStream } from 'node:fs'
-import { cp, mkdtempDisposable, open, readdir, readFile, rm, symlink, utimes, writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { cp, open, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
-import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
-import type { GitFetcher } from '../../../../src/server/upstream/git/git-fetcher.ts'
-import type { GitCommandRunner } from '../../../../src/server/upstream/git/git-session.ts'
-import {
-  BareRepositoryStore,
-  type BareRepositoryStoreParts,
-} from '../../../../src/server/upstream/repository/bare-repository-store.ts'
-import { createLocalGitRunner } from '../../../../src/server/upstream/repository/local-git.ts'
-import { computeStreamSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
-import { parseRepositoryAddress } from '../../../../src/terraform/protocol/repository-address.ts'
-import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { imitateSmb } from '../../../fixtures/smb.ts'
-import { stubOf } from '../../../fixtures/stub.ts'
+import { STORED_REPOSITORY as ADDRESS, openTestRepositoryStore as openStore } from './store-fixture.ts'
 
-const ADDRESS = parseRepositoryAddress('git.example', 'net')
 const { signal } = new AbortController()
-const OPTIONS = { releases: new Map(), freeze: async <T>(releases: T) => releases, signal }
-
-/** A store with a copy of a repository that has the branches `main` and `topic`, and the tag `latest`. */
-async function openStore({ isMirror = false, directory = 'git' } = {}) {
-  await using opened = new AsyncDisposableStack()
-  const { path: top } = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-store-')))
-  const origin = opened.use(await TestGitRepository.create())
-  await origin.commit({ 'main.tf': '# one' }, { tag: 'latest' })
-  origin.git('branch', 'topic')
-  await symlink(join(origin.path, '.git'), join(top, 'net.git'))
-  const copy = join(top, directory, 'git.example/net.git')
-  const createWorkspace = async () => ({
-    ...(await mkdtempDisposable(join(top, 'tmp-'))),
-    run: <T>(work: () => Promise<T>) => work(),
-  })
-  let failingCommand = ''
-  async function connect<T>(_source: unknown, _signal: unknown, work: (git: GitCommandRunner) => Promise<T>) {
-    await using workspace = await createWorkspace()
-    const git = createLocalGitRunner(workspace.path, signal)
-    const run: GitCommandRunner['run'] = (args, options) =>
-      args.includes(failingCommand) ? Promise.reject(new GitFailed('killed')) : git.run(args, options)
-    return await work({ ...git, run })
-  }
-  const store = new BareRepositoryStore(
-    stubOf<BareRepositoryStoreParts>({
-      directory: join(top, directory),
-      workspaces: { create: createWorkspace },
-      maxBytes: () => 1e6,
-      getGitFetcher: () => stubOf<GitFetcher>({ connect }),
-      getHostSettings: () => ({ base: `file://${top}/`, allowsUnlisted: true, isMirror }),
-      getPinnedCommits: () => [],
-      keepsAllCommits: () => false,
-      keepsDamaged: () => false,
-      mayFollowRename: () => false,
-      shutdown: signal,
-    }),
-  )
-  await store.update(ADDRESS, OPTIONS)
-
-  /** A cached response has the very same chunks as the first one. */
-  async function listRefs(): Promise<{ text: string; firstChunk: Uint8Array | undefined }> {
-    const response = await store.serveUploadPack(ADDRESS, { body: undefined, protocol: undefined, signal })
-    const chunks = await Array.fromAsync(response ?? [])
-    return { text: Buffer.concat(chunks).toString(), firstChunk: chunks[0] }
-  }
-  const resources = opened.move()
-  return {
-    origin,
-    store,
-    copy,
-    listRefs,
-    /** As on a file system whose dates are too coarse to show a change. */
-    async listRefsWithFixedDate() {
-      await utimes(join(copy, 'packed-refs'), 1, 1)
-      return await listRefs()
-    },
-    update: (wanted?: string[]) => store.update(ADDRESS, { ...OPTIONS, wanted }),
-    async failUpdateAt(argument: string): Promise<void> {
-      failingCommand = argument
-      await expect(store.update(ADDRESS, OPTIONS)).rejects.toThrow(GitFailed)
-    },
-    async importOrigin(): Promise<void> {
-      const file = join(top, 'bundle')
-      origin.git('bundle', 'create', '--quiet', file, '--all')
-      const bytes = [await readFile(file)]
-      const bundle = { digest: await computeStreamSha256(createReadStream(file)), size: 1, head: 'refs/heads/main' }
-      await store.import(ADDRESS, { ...bundle, receive: (save) => save(bytes) }, OPTIONS)
-    },
-    /** Points a ref of the origin at a new commit, and returns the commit. */
-    move(ref: string): string {
-      const commit = origin.git('commit-tree', '-m', ref, '-p', 'HEAD', 'HEAD^{tree}')
-      origin.git('update-ref', ref, commit)
-      return commit
-    },
-    [Symbol.asyncDispose]: () => resources.disposeAsync(),
-  }
-}
 
 type Subject = Awaited<ReturnType<typeof openStore>>
 
