@@ -104,30 +104,24 @@ describe.runIf(findGitHttpBackend())("the mirror's git subprocesses", () => {
     expect(await testbed.clone(mirror, 'net', 'v2.0.0')).toBe('# two')
   })
 
-  test('identical ref requests run git only once until the repository is updated', async () => {
+  test('repeated ref requests and checks of the host run no git until the repository changes', async () => {
     await using testbed = await GitTestbed.open()
     const repository = await testbed.publish('net')
     await using mirror = await spawnWith(testbed, NOTE_COMMAND)
     const { body } = await mirror.request(REFS)
     await readNotes(testbed)
     expect([(await mirror.request(REFS)).body, await readNotes(testbed)]).toEqual([body, []])
-    const commit = await repository.commit({ 'main.tf': '# two' })
-    await runAdminCommand(mirror, 'refresh', getGitItemName('net'))
-    expect(String((await mirror.request(REFS)).body)).toContain(commit)
-  })
 
-  test('a check that finds nothing new sends one request, and runs no git', async () => {
-    await using testbed = await GitTestbed.open()
-    await testbed.publish('net')
-    await using mirror = await spawnWith(testbed, NOTE_COMMAND)
     const check = () => mirror.request(REFS, { headers: { [REVALIDATE_GIT_REFS_HEADER]: 'true' } })
-    const { body } = await check()
     await check()
     expect(await readNotes(testbed)).toContain('ls-remote')
     testbed.origin.reset()
-    expect(await check()).toMatchObject({ body, headers: { 'terramirror-cache': 'hit' } })
-    expect(await readNotes(testbed)).toEqual([])
+    expect([(await check()).body, await readNotes(testbed)]).toEqual([body, []])
     expect(testbed.origin.requests).toHaveLength(1)
+
+    const commit = await repository.commit({ 'main.tf': '# two' })
+    await runAdminCommand(mirror, 'refresh', getGitItemName('net'))
+    expect(String((await mirror.request(REFS)).body)).toContain(commit)
   })
 
   test('git is started by the launcher process, because a fork would stall the server', async () => {

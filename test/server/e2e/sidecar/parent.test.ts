@@ -483,7 +483,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
   })
 
   test('checks an unchanged repository with one request to its parent, and still sees a ban', async () => {
-    const { sidecar, network, parent, parentOptions } = await startPair()
+    const { sidecar, network, configureParent } = await startPair()
     await testbed.publish('settled')
     const check = () => {
       testbed.expire()
@@ -495,7 +495,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     expect((await check()).status).toBe(200)
     expect(paths.filter((path) => path.includes('settled'))).toHaveLength(1)
     const policy = { git: { exclude: [`${SHARED_REGISTRY_HOST}/git/acme/settled`] } }
-    await parent.reload(parentOptions({ policy }).config ?? {})
+    await configureParent({ policy })
     expect((await check()).status).toBe(404)
   })
 
