@@ -87,7 +87,7 @@ describe.runIf(findGitHttpBackend())('listing refs without git', () => {
     ['status 400', { status: 400 }],
     ['status 401', { status: 401 }],
     ['status 503', { status: 503 }],
-    ['a list with the media type of a web page', { contentType: 'text/html' }],
+    ['a list with the media type of a web page', { headers: { 'Content-Type': 'text/html' } }],
     ['a list that ends early', { shortChunked: 0.9 }],
     ['a broken connection', { drop: true }],
     ['a host that hangs', { hang: true }],

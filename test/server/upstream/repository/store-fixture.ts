@@ -22,7 +22,11 @@ const { signal } = new AbortController()
 const OPTIONS = { releases: new Map(), freeze: async <T>(releases: T) => releases, signal }
 
 /** A store with a copy of a repository that has the branches `main` and `topic`, and the tag `latest`. */
-export async function openTestRepositoryStore({ isMirror = false, directory = 'git', releaseTags = [] as string[] } = {}) {
+export async function openTestRepositoryStore({
+  isMirror = false,
+  directory = 'git',
+  releaseTags = [] as string[],
+} = {}) {
   await using opened = new AsyncDisposableStack()
   const { path: top } = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-store-')))
   const origin = opened.use(await TestGitRepository.create())

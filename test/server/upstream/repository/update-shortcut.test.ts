@@ -4,7 +4,7 @@ import { describe, expect, onTestFinished, test, vi } from 'vitest'
 import type { RepositoryUpdateOptions } from '../../../../src/server/upstream/git-repository-store.ts'
 import { readRefsFetchTime } from '../../../../src/server/upstream/repository/refs-date.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
-import { STORED_REPOSITORY, openTestRepositoryStore } from './store-fixture.ts'
+import { openTestRepositoryStore, STORED_REPOSITORY } from './store-fixture.ts'
 
 const ABSENT_COMMIT = '1'.repeat(40)
 
