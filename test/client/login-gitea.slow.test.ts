@@ -80,6 +80,8 @@ describe.runIf(hasPrograms('gitea', 'git'))('sign-in at Gitea', () => {
     const { sha1: token } = await gitea.create('users/alice/tokens', { name: 'mirror', scopes: ['read:repository'] })
     const git = { [host]: { include: ['acme/*'], address: gitea.address } }
     await mirror.reload({ git, hosts: { [host]: { token, caFile: 'sso.pem' } } })
+    // A new git host needs a restart.
+    await mirror.restart()
     const path = `/git/${host}/acme/net.git/info/refs?service=git-upload-pack`
     const check = () => mirror.request(path, { headers: { [REVALIDATE_GIT_REFS_HEADER]: 'true' } })
     using connect = vi.spyOn(GitFetcher.prototype, 'connect')
