@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { REVALIDATE_GIT_REFS_HEADER } from '../../../../src/terraform/protocol/git-rules.ts'
 import { TestGitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { GitTestbed, getGitItemName, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { NO_PUBLIC_ROOTS_ENV, type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -103,13 +104,21 @@ describe.runIf(findGitHttpBackend())("the mirror's git subprocesses", () => {
     expect(await testbed.clone(mirror, 'net', 'v2.0.0')).toBe('# two')
   })
 
-  test('identical ref requests run git only once until the repository is updated', async () => {
+  test('repeated ref requests and checks of the host run no git until the repository changes', async () => {
     await using testbed = await GitTestbed.open()
     const repository = await testbed.publish('net')
     await using mirror = await spawnWith(testbed, NOTE_COMMAND)
     const { body } = await mirror.request(REFS)
     await readNotes(testbed)
     expect([(await mirror.request(REFS)).body, await readNotes(testbed)]).toEqual([body, []])
+
+    const check = () => mirror.request(REFS, { headers: { [REVALIDATE_GIT_REFS_HEADER]: 'true' } })
+    await check()
+    expect(await readNotes(testbed)).toContain('ls-remote')
+    testbed.origin.reset()
+    expect([(await check()).body, await readNotes(testbed)]).toEqual([body, []])
+    expect(testbed.origin.requests).toHaveLength(1)
+
     const commit = await repository.commit({ 'main.tf': '# two' })
     await runAdminCommand(mirror, 'refresh', getGitItemName('net'))
     expect(String((await mirror.request(REFS)).body)).toContain(commit)
