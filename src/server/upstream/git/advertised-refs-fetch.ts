@@ -4,8 +4,8 @@ import type { OriginClient } from '../http-client.ts'
 import { formatGitUserAgent } from './git-environment.ts'
 import { parseRefAdvertisement } from './ref-advertisement.ts'
 
-/** Git starts only after this time if a host hangs, so it is a small part of what clients wait for an update. */
-const TIMEOUT_MS = 2_000
+/** Git starts only after this time if a host hangs, so it is a third of what clients wait for an update. */
+const TIMEOUT_MS = 5_000
 /** About 30,000 refs. Parsing more would delay other requests. */
 const MAX_BYTES = 2_000_000
 const MEDIA_TYPE = 'application/x-git-upload-pack-advertisement'
