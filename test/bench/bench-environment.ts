@@ -29,10 +29,16 @@ export interface NginxBaseline extends AsyncDisposable {
   }
 }
 
-/** The origin, files and certificates that all parts of the benchmark share. */
-export interface BenchEnvironment {
-  readonly directory: string
+/** How much a run measures. */
+export interface BenchScope {
   readonly rounds: number
+  /** If true, a section can skip the measurements that `docs/performance.md` does not show. */
+  readonly isForPage: boolean
+}
+
+/** The origin, files and certificates that all parts of the benchmark share. */
+export interface BenchEnvironment extends BenchScope {
+  readonly directory: string
   readonly files: StaticRegistryFiles
   readonly origin: OriginPorts
   readonly caFile: string
@@ -52,7 +58,7 @@ export interface BenchEnvironment {
 }
 
 /** Creates certificates and directories, and starts the origin. Disposing of the result removes them all. */
-export async function openBenchEnvironment(rounds: number): Promise<BenchEnvironment & AsyncDisposable> {
+export async function openBenchEnvironment(scope: BenchScope): Promise<BenchEnvironment & AsyncDisposable> {
   await using opened = new AsyncDisposableStack()
   const directory = await mkdtemp(join(tmpdir(), 'terramirror-bench-'))
   opened.defer(() => rm(directory, { recursive: true, force: true }))
@@ -77,8 +83,8 @@ export async function openBenchEnvironment(rounds: number): Promise<BenchEnviron
   const originRequests = async () => (await readFile(originLog, 'utf8')).split('\n').slice(0, -1)
   const resources = opened.move()
   return {
+    ...scope,
     directory,
-    rounds,
     files,
     origin,
     caFile: certificate.caFile,

@@ -48,11 +48,13 @@ export interface BenchMirror extends AsyncDisposable {
   at(path: string): string
 }
 
-/** The command of `npm start`. */
-function startCommand(): [string, ...string[]] {
-  const variables = Object.entries(SERVER_NODE_ENVIRONMENT).map((pair) => pair.join('='))
-  return ['env', ...variables, process.execPath, ...SERVER_NODE_FLAGS, 'dist/terramirror.js', 'serve']
-}
+/** Node.js with the variables and flags of `npm start`. */
+export const SERVER_NODE_COMMAND = [
+  'env',
+  ...Object.entries(SERVER_NODE_ENVIRONMENT).map((pair) => pair.join('=')),
+  process.execPath,
+  ...SERVER_NODE_FLAGS,
+] as const
 
 /**
  * The caller disposes of the mirror.
@@ -82,7 +84,7 @@ export async function startBenchMirror(parts: {
   const logFile = join(directory, 'log')
   const startedAt = performance.now()
   const service = new MonitoredProcess({
-    command: [...startCommand(), '--config', configFile],
+    command: [...SERVER_NODE_COMMAND, 'dist/terramirror.js', 'serve', '--config', configFile],
     logFile,
     cwd: ROOT,
     env: { PATH: process.env.PATH, ...settings.env },

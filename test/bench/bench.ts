@@ -1,9 +1,9 @@
 import { spawnSync } from 'node:child_process'
-import { writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
-import { type BenchEnvironment, openBenchEnvironment } from './bench-environment.ts'
+import { type BenchEnvironment, type BenchScope, openBenchEnvironment } from './bench-environment.ts'
 import { measureCachedArchiveThroughput } from './cached-archives.ts'
 import { measureConcurrentInits } from './concurrent-inits.ts'
 import { measureLatencyDuringGitClones } from './git.ts'
@@ -16,7 +16,8 @@ import { measureMemoryWithManyClients } from './many-clients-memory.ts'
 import { measureManyRootModules } from './many-roots.ts'
 import { measureManyTerragruntUnits } from './many-units.ts'
 import { measureMemory } from './memory.ts'
-import { measureMetadataThroughput, measureTokenAuthOverhead } from './metadata-throughput.ts'
+import { measureTokenAuthOverhead } from './authenticated-metadata.ts'
+import { measureMetadataThroughput } from './metadata-throughput.ts'
 import { measureNewSidecar } from './new-sidecar.ts'
 import { describeRun, formatPerformancePage, PAGE_SECTIONS } from './performance-page.ts'
 import { measureOriginRequests, measurePlainInit } from './plain-init.ts'
@@ -28,16 +29,19 @@ import { measureStartupTime } from './startup.ts'
 import { assertToolsInstalled, type BenchToolName } from './tools.ts'
 import { measureUncachedDownloads } from './uncached-archives.ts'
 
-const USAGE = `npm run bench -- [--only NAME,NAME | --write] [--rounds N]
+const USAGE = `npm run bench -- [--only NAME,NAME | --write [--resume]] [--rounds N]
 
 Measures terraform init and the server against their peers on this machine, and prints each figure with its target.
 
   --only     some of: SECTIONS
   --rounds   how often each comparison runs; default 5. One round of init or roots takes up to 2 minutes
   --write    measure the sections of docs/performance.md, and write that page
+  --resume   measure only the sections that the last --write did not finish; pass the same --rounds
   --help     this text
 `
 const PAGE = new URL('../../docs/performance.md', import.meta.url)
+/** The sections that the last `--write` has finished. */
+const PROGRESS = new URL('../../build/bench-sections.json', import.meta.url)
 
 const SECTIONS: Readonly<
   Record<
@@ -82,6 +86,7 @@ async function main(): Promise<number> {
       only: { type: 'string' },
       rounds: { type: 'string', default: '5' },
       write: { type: 'boolean', default: false },
+      resume: { type: 'boolean', default: false },
       help: { type: 'boolean', default: false },
     },
   })
@@ -91,7 +96,7 @@ async function main(): Promise<number> {
   const rounds = Number(values.rounds)
   const hasValidRounds = Number.isInteger(rounds) && rounds > 0
   const wouldWritePartOfPage = values.write && values.only !== undefined
-  const wrong = unknown.length > 0 || !hasValidRounds || wouldWritePartOfPage
+  const wrong = unknown.length > 0 || !hasValidRounds || wouldWritePartOfPage || (values.resume && !values.write)
   if (values.help || wrong) {
     console.log(usage)
     return values.help ? 0 : 2
@@ -99,25 +104,40 @@ async function main(): Promise<number> {
   assertMachine(names)
   build()
   const startedAt = performance.now()
-  const sections = await measureAll(names, rounds)
-  if (values.write) writeFileSync(PAGE, formatPerformancePage(describeRun(rounds), sections))
+  const sections = new Map<string, BenchReportSection>(values.resume ? JSON.parse(readFileSync(PROGRESS, 'utf8')) : [])
+  const listUnmeasured = () => names.filter((name) => !sections.has(name))
+  for await (const [name, section] of measureEach(listUnmeasured(), { rounds, isForPage: values.write })) {
+    sections.set(name, section)
+    if (values.write) saveProgress(sections)
+  }
   const minutes = (performance.now() - startedAt) / 60_000
-  const failed = [...sections.values()].flatMap(({ rows }) => rows).filter(({ met }) => met === false)
-  console.log(`${failed.length} targets not met, ${minutes.toFixed(1)} minutes`)
+  const missed = [...sections.values()].flatMap(({ rows }) => rows).filter(({ met }) => met === false)
+  console.log(`${missed.length} targets not met, ${minutes.toFixed(1)} minutes`)
+  const failed = listUnmeasured()
+  if (failed.length > 0) {
+    console.error(`Failed: ${failed.join(', ')}.${values.write ? ' Add --resume to keep the other sections.' : ''}`)
+    return 1
+  }
+  if (values.write) writeFileSync(PAGE, formatPerformancePage(describeRun(rounds), sections))
   return 0
 }
 
-async function measureAll(names: readonly string[], rounds: number): Promise<Map<string, BenchReportSection>> {
-  await using testbed = await openBenchEnvironment(rounds)
-  const sections = new Map<string, BenchReportSection>()
+/** Prints and yields each section. If a section fails, prints its error and continues with the next section. */
+async function* measureEach(names: readonly string[], scope: BenchScope): AsyncGenerator<[string, BenchReportSection]> {
+  await using testbed = await openBenchEnvironment(scope)
   for (const name of names) {
     console.error(`Measuring ${name}…`)
-    const section = await SECTIONS[name]?.measure(testbed)
-    if (section === undefined) continue
-    sections.set(name, section)
-    console.log(`${formatForTerminal(section)}\n`)
+    const startedAt = performance.now()
+    const section = await SECTIONS[name]?.measure(testbed).catch((error: unknown) => console.error(error))
+    if (!section) continue
+    console.log(`${formatForTerminal(section)}\n${name} took ${Math.round((performance.now() - startedAt) / 1_000)} s\n`)
+    yield [name, section]
   }
-  return sections
+}
+
+function saveProgress(sections: ReadonlyMap<string, BenchReportSection>): void {
+  mkdirSync(new URL('.', PROGRESS), { recursive: true })
+  writeFileSync(PROGRESS, JSON.stringify([...sections]))
 }
 
 function formatForTerminal({ title, method, rows }: BenchReportSection): string {

@@ -7,7 +7,7 @@ import { assertGitModulesCloned, listCloneRequests, listGitModulePaths } from '.
 import { serverCoreBusySeconds } from './monitored-process.ts'
 import { replayInitRequests } from './recorded-init.ts'
 import { BenchmarkRounds } from './rounds.ts'
-import { type BenchReportRow, formatMeasurement, rowWithoutTarget } from './row.ts'
+import { type BenchReportRow, formatMeasurement, rowWithMaxRatio, rowWithoutTarget } from './row.ts'
 
 export const CLONED_REPOSITORIES = 30
 /** After this time, the mirror checks the git host again before it serves a repository. */
@@ -30,11 +30,13 @@ export async function measureCloneCost(
     return (1_000 * (readCpuSeconds() - before)) / paths.length
   }
   const cloneFromMirror = () => measureCpuMs(mirror.port, () => mirror.service.cpuSeconds())
+  const cloneAfterPause = () => sleep(CLONE_PAUSE_SECONDS * 1_000).then(cloneFromMirror)
   await cloneFromMirror()
+  // The first check after an update can cost more than later checks, and its code is not compiled yet.
+  await cloneAfterPause()
   const cpuMs = new BenchmarkRounds<'checked' | 'fresh' | 'nginx'>()
   for (let round = 0; round < testbed.rounds; round++) {
-    await sleep(CLONE_PAUSE_SECONDS * 1_000)
-    cpuMs.add('checked', await cloneFromMirror())
+    cpuMs.add('checked', await cloneAfterPause())
     cpuMs.add('fresh', await cloneFromMirror())
     cpuMs.add('nginx', await measureCpuMs(peer.port, serverCoreBusySeconds))
   }
@@ -42,5 +44,7 @@ export async function measureCloneCost(
     rowWithoutTarget('one clone after a pause, CPU time', formatMeasurement(cpuMs.spread('checked'), 'ms')),
     rowWithoutTarget('one clone without a pause, CPU time', formatMeasurement(cpuMs.spread('fresh'), 'ms')),
     rowWithoutTarget('one clone from nginx, CPU time', formatMeasurement(cpuMs.spread('nginx'), 'ms')),
+    rowWithoutTarget('one check of the git host, CPU time', formatMeasurement(cpuMs.difference('checked', 'fresh'), 'ms')),
+    rowWithMaxRatio('one clone with a check, CPU time compared with nginx', 1, cpuMs.ratio('checked', 'nginx')),
   ]
 }

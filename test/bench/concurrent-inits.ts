@@ -40,7 +40,8 @@ the rate, and the server has the other core.
 - A module's repository has ${GIT_MODULE_RELEASES} releases in ${GIT_MODULE_KB} kB. All \`init\`s clone the same repositories.
 - nginx serves the providers from files, and the modules with \`git http-backend\` behind fcgiwrap. It never checks a git host for updates.
 - "Cold" is a new mirror with an empty cache. The origin and the git host are nginx on the same machine, without the latency and rate limits of real ones.
-- The rows for one clone use ${CLONED_REPOSITORIES} cached repositories, one after another. After a pause of ${CLONE_PAUSE_SECONDS} s, the mirror checks the git host for each of them.
+- The rows for one clone use ${CLONED_REPOSITORIES} cached repositories, one after another. After a pause of ${CLONE_PAUSE_SECONDS} s, the mirror checks the git host for each of them,
+  over HTTPS, and finds nothing new. The cost of a check is the difference between a clone after a pause and a clone without a pause.
 - CPU time includes git's processes. For nginx, it is the time that the server's core was busy.`
 
 type Candidate = 'cached' | 'providers' | 'nginx' | 'cold' | 'origin'

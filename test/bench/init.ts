@@ -8,11 +8,13 @@ import { formatHostBlock, networkMirrorConfig } from '../fixtures/terraform-cli.
 import type { BenchEnvironment } from './bench-environment.ts'
 import { waitForH1Hash } from './bench-mirror.ts'
 import { BIG_PROVIDER, publishBigProvider } from './big-provider.ts'
+import { timeBareUnpack } from './floors.ts'
 import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
 import {
   type BenchReportSection,
   formatMeasurement,
-  rowWithMinRatio,
+  formatRatio,
+  rowWithMaxRatio,
   rowWithoutTarget,
   rowWithUpperLimit,
 } from './row.ts'
@@ -26,6 +28,18 @@ export const TERRAMIRROR_COMMAND = [
 const INIT = ['terraform', 'init']
 const EXEC = [...TERRAMIRROR_COMMAND, 'exec', '--', ...INIT]
 
+/** The most time for `exec`, as a multiple of each floor. */
+const MAX_RATIOS = {
+  /** `exec` starts Node.js, and requests the provider's metadata. */
+  unpacked: 1.4,
+  /** It also runs `terraform version`, and verifies the signature. */
+  unpackedUnlocked: 1.75,
+  /** It also stores the zip and checks its CRC-32, while the mirror uses the same cores. */
+  emptyRunner: 1.5,
+  /** It also starts the built-in mirror, which verifies and stores its own copy of the zip. */
+  cold: 1.75,
+}
+
 const METHOD = `The real \`terraform init\` runs in a new directory, with a complete lock file unless a row says otherwise. The provider has 700 MB in a zip of about 150 MB, like
 hashicorp/aws.
 
@@ -33,7 +47,10 @@ hashicorp/aws.
 - The network mirror has the provider cached, and is reached over loopback. \`exec\` uses the same mirror unless nothing is cached.
 - With nothing cached, \`exec\` starts its built-in mirror, which downloads from the origin.
 - Terragrunt runs with \`--provider-cache\` and downloads from the origin.
-- "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.`
+- "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.
+  It is the floor if the provider is already unpacked.
+- On an empty runner, the floor adds the time that bare Node.js takes to download the zip over TLS, and to unpack, hash and write it as it arrives.
+  With nothing cached, that download is limited to 50 MB/s. The client can start hashing only when the whole provider is on disk.`
 
 /** How long `terraform init` takes with each kind of cache. */
 export async function measureTerraformInit(testbed: BenchEnvironment): Promise<BenchReportSection> {
@@ -117,9 +134,15 @@ export async function measureTerraformInit(testbed: BenchEnvironment): Promise<B
     terragruntCold: () => timeCold(join(home, 'cold'), () => terragrunt('cold')),
     emptyRunner: () => timeCold(cache, () => time(EXEC, team)),
     cold: () => timeCold(cache, () => time(EXEC, {})),
+    bareUnpack: () => timeBareUnpack(testbed, BIG_PROVIDER.provider, origin.fast),
+    bareUnpackSlow: () => timeBareUnpack(testbed, BIG_PROVIDER.provider, origin.slow),
   })
-  const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
-    rowWithoutTarget(what, formatMeasurement(seconds.spread(name), 's'))
+  type Candidate = Parameters<typeof seconds.spread>[0]
+  const took = (what: string, name: Candidate) => rowWithoutTarget(what, formatMeasurement(seconds.spread(name), 's'))
+  const overFloor = (what: string, name: keyof typeof MAX_RATIOS, ...work: Candidate[]) =>
+    rowWithMaxRatio(`${what}, compared with its floor`, MAX_RATIOS[name], seconds.ratio(name, 'installed', ...work))
+  const speedup = (what: string, name: Candidate, peer: Candidate) =>
+    rowWithoutTarget(`speedup ${what}`, formatRatio(seconds.ratio(peer, name)))
   const rows = [
     took('from the origin', 'origin'),
     took('through the network mirror', 'mirror'),
@@ -132,20 +155,17 @@ export async function measureTerraformInit(testbed: BenchEnvironment): Promise<B
     took('already installed (the lower limit)', 'installed'),
     took('no lock file, through the network mirror', 'mirrorUnlocked'),
     took('no lock file, `exec`, already unpacked', 'unpackedUnlocked'),
-    rowWithMinRatio('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
-    rowWithMinRatio('the same without a lock file', 5, seconds.ratio('mirrorUnlocked', 'unpackedUnlocked')),
-    rowWithMinRatio(
-      "speedup if already unpacked, over Terragrunt's warm cache",
-      1,
-      seconds.ratio('terragruntWarm', 'unpacked'),
-    ),
-    rowWithMinRatio('speedup on an empty runner, over the network mirror', 2.5, seconds.ratio('mirror', 'emptyRunner')),
-    rowWithMinRatio('speedup with nothing cached, over the origin', 2, seconds.ratio('origin', 'cold')),
-    rowWithMinRatio(
-      "speedup with nothing cached, over Terragrunt's empty cache",
-      1.5,
-      seconds.ratio('terragruntCold', 'cold'),
-    ),
+    took('bare Node.js unpacks the zip', 'bareUnpack'),
+    took('bare Node.js unpacks the zip at 50 MB/s', 'bareUnpackSlow'),
+    overFloor('`exec`, nothing cached', 'cold', 'bareUnpackSlow'),
+    overFloor('`exec`, empty runner', 'emptyRunner', 'bareUnpack'),
+    overFloor('`exec`, already unpacked', 'unpacked'),
+    overFloor('no lock file, `exec`, already unpacked', 'unpackedUnlocked'),
+    speedup('if already unpacked, over the network mirror', 'unpacked', 'mirror'),
+    speedup("if already unpacked, over Terragrunt's warm cache", 'unpacked', 'terragruntWarm'),
+    speedup('on an empty runner, over the network mirror', 'emptyRunner', 'mirror'),
+    speedup('with nothing cached, over the origin', 'cold', 'origin'),
+    speedup("with nothing cached, over Terragrunt's empty cache", 'cold', 'terragruntCold'),
     rowWithUpperLimit('peak memory of `exec`', 200, 'MB', computeMedianAndRange([Math.max(...peaks)])),
     rowWithUpperLimit('time of `exec -- true`', 0.3, 's', seconds.spread('nothing')),
   ]

@@ -31,6 +31,8 @@ const STARTS = 3
 const PAGES = 20
 const REST_MS = 30_000
 const LIMIT_MS = 300_000
+/** The aim is 190 MB. The peak varies with the moments at which V8 collects garbage. */
+const MAX_PEAK_MB = 215
 
 const METHOD = `The data directory has ${PACKAGES.toLocaleString('en')} packages in 20,000 versions, and the mirror is started ${STARTS} times. The inventory counts as complete when the
 setup page shows the number of packages. Memory is measured ${REST_MS / 1_000} s later. The benchmark's own process lists each kind of page ${PAGES} times, without
@@ -56,7 +58,7 @@ export async function measureLargeInventory(testbed: BenchEnvironment): Promise<
       'time to rebuild the inventory without its snapshot',
       formatMeasurement(computeMedianAndRange([rebuilt.completeMs / 1_000]), 's'),
     ),
-    rowWithUpperLimit('peak memory', 300, 'MB', computeMedianAndRange(resident)),
+    rowWithUpperLimit('peak memory', MAX_PEAK_MB, 'MB', computeMedianAndRange(resident)),
     ...(await measurePages(dataDir)),
   ]
   return { title: 'Many packages', method: METHOD, rows }

@@ -1,4 +1,3 @@
-import { createHash, randomBytes } from 'node:crypto'
 import type { BenchEnvironment, NginxBaseline } from './bench-environment.ts'
 import { runWrkLoadTest } from './load.ts'
 import { type MonitoredProcess, SERVER_CPU } from './monitored-process.ts'
@@ -8,7 +7,6 @@ import {
   type BenchReportSection,
   formatMeasurement,
   formatRatio,
-  rowWithMaxRatio,
   rowWithMinRatio,
   rowWithoutTarget,
 } from './row.ts'
@@ -20,16 +18,13 @@ export const METADATA_BENCH_PLATFORMS = [
   ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
 ]
 const OLD_VERSIONS = Array.from({ length: 399 }, (_, each) => `0.${Math.floor(each / 20)}.${each % 20}`)
-const VERSION = 'bench/documents/1.0.0.json'
-const INDEX = 'bench/documents/index.json'
+export const VERSION_JSON_PATH = 'bench/documents/1.0.0.json'
+const INDEX_JSON_PATH = 'bench/documents/index.json'
 
 const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${METADATA_BENCH_PLATFORMS.length} platforms and 400
 versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
 In the "logged" rows, both servers write a line to a file for each request. Requests use plain HTTP, unless a row says TLS.
-The "registry" rows use the provider registry protocol, and the others the network mirror protocol. The mirror builds \`download\` for each request.`
-
-const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
-requests without a token carry a cookie, so that they take the same path.`
+The "registry" rows use the provider registry protocol, and the others the network mirror protocol.`
 
 /** The URL to request, and the process that serves it. */
 export interface Candidate {
@@ -51,28 +46,6 @@ export async function measureMetadataThroughput(testbed: BenchEnvironment): Prom
   return { title: 'Metadata', method: METHOD, rows }
 }
 
-/** What a token adds to the cost of a metadata request. */
-export async function measureTokenAuthOverhead(testbed: BenchEnvironment): Promise<BenchReportSection> {
-  await publishDocuments(testbed)
-  const token = `tmr_${randomBytes(32).toString('base64url')}`
-  const auth = { tokens: { bench: { sha256: createHash('sha256').update(token).digest('hex') } } }
-  await using open = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
-  await using authenticated = await testbed.startMirror({ tls: true, cpu: SERVER_CPU, config: { auth } })
-  const { rate, cpu } = await compareThroughput(testbed.rounds, {
-    token: {
-      url: authenticated.at(VERSION),
-      service: authenticated.service,
-      headers: { Authorization: `Bearer ${token}` },
-    },
-    none: { url: open.at(VERSION), service: open.service, headers: { Cookie: 'a=b' } },
-  })
-  const rows = [
-    rowWithMaxRatio('CPU time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
-    rowWithoutTarget('with a token', formatMeasurement(rate.spread('token'), 'requests/s')),
-  ]
-  return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
-}
-
 /** Publishes the provider `bench/documents`. */
 export async function publishDocuments(testbed: BenchEnvironment): Promise<void> {
   await testbed.publishOnce(
@@ -84,7 +57,8 @@ export async function publishDocuments(testbed: BenchEnvironment): Promise<void>
 async function measurePlain(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await testbed.startMirror({ tls: false, cpu: SERVER_CPU })
   const rows: BenchReportRow[] = []
-  for (const [what, path] of Object.entries({ '`VERSION.json`': VERSION, '`index.json`': INDEX })) {
+  const paths = { '`VERSION.json`': VERSION_JSON_PATH, ...(!testbed.isForPage && { '`index.json`': INDEX_JSON_PATH }) }
+  for (const [what, path] of Object.entries(paths)) {
     const bytes = await copyDocument(testbed, mirror.at(path))
     const { rate, cpu } = await compareThroughput(testbed.rounds, {
       mirror: { url: mirror.at(path), service: mirror.service },
@@ -110,7 +84,7 @@ async function measurePlain(testbed: BenchEnvironment, peer: NginxBaseline): Pro
 
 async function measureTls(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await testbed.startMirror({ tls: true, cpu: SERVER_CPU })
-  const url = mirror.at(VERSION)
+  const url = mirror.at(VERSION_JSON_PATH)
   const { rate } = await compareThroughput(testbed.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
@@ -125,7 +99,7 @@ async function measureTls(testbed: BenchEnvironment, peer: NginxBaseline): Promi
 
 async function measureLogged(testbed: BenchEnvironment, peer: NginxBaseline): Promise<BenchReportRow[]> {
   await using mirror = await testbed.startMirror({ tls: false, cpu: SERVER_CPU, accessLog: true })
-  const url = mirror.at(VERSION)
+  const url = mirror.at(VERSION_JSON_PATH)
   const { rate, cpu } = await compareThroughput(testbed.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesLogged, url),
@@ -153,11 +127,10 @@ async function measureRegistry(testbed: BenchEnvironment, peer: NginxBaseline): 
       static: atPeer(peer, peer.ports.filesTls, url),
     })
     const what = `registry, \`${name}\` over TLS`
+    const comparison = `${what} (${bytes} bytes), compared with nginx static`
+    const ratio = rate.ratio('mirror', 'static')
     rows.push(
-      rowWithoutTarget(
-        `${what} (${bytes} bytes), compared with nginx static`,
-        formatRatio(rate.ratio('mirror', 'static')),
-      ),
+      name === 'download' ? rowWithMinRatio(comparison, 0.25, ratio) : rowWithoutTarget(comparison, formatRatio(ratio)),
       rowWithoutTarget(`${what}, with gzip`, formatMeasurement(rate.spread('compressed'), 'requests/s')),
       rowWithoutTarget(`${what}, with gzip, CPU time per request`, formatMeasurement(cpu.spread('compressed'), 'µs')),
     )

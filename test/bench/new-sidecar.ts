@@ -4,11 +4,12 @@ import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import type { BenchEnvironment } from './bench-environment.ts'
 import { type BenchMirror, waitForH1Hash } from './bench-mirror.ts'
+import { startBareServer } from './floors.ts'
 import { startNginxGitHost } from './git-http-host.ts'
 import { createGitModule, GIT_MODULE_KB, listGitModulePaths } from './git-module.ts'
 import { runBenchTool } from './load.ts'
 import { BenchmarkRounds } from './rounds.ts'
-import { type BenchReportSection, formatMeasurement, formatRatio, rowWithoutTarget } from './row.ts'
+import { type BenchReportSection, formatMeasurement, formatRatio, rowWithMaxRatio, rowWithoutTarget } from './row.ts'
 import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
 const PROVIDERS = [170, 15, 5, 5].map((mb, index) => ({ provider: `bench/sidecar${index}`, mb }))
@@ -24,7 +25,8 @@ everything cached. The client requests one item after another, and unpacks no ar
 
 - The providers have ${PROVIDERS.map(({ mb }) => mb).join(', ')} MB, and use the registry protocol.
 - Each registry module has ${MODULE_FILES} files. One unpacks to ${LARGE_MODULE_MB} MB, and the others to ${SMALL_MODULE_KB} kB. A git module has ${GIT_MODULE_KB} kB.
-- The peer is a new nginx with an empty \`proxy_cache\`. It fetches the same providers from the origin over TLS, and verifies nothing.`
+- The peer is a new nginx with an empty \`proxy_cache\`. It fetches the same providers from the origin over TLS, and verifies nothing.
+- The floor is a new process of bare Node.js, as for [uncached archives](#uncached-archives). It handles only the providers' archives.`
 
 const STEPS = {
   'git modules': cloneGitModules,
@@ -52,10 +54,8 @@ export async function measureNewSidecar(testbed: BenchEnvironment): Promise<Benc
   const figures = new BenchmarkRounds<string>()
   for (let round = 0; round < testbed.rounds; round++) {
     await runJob(testbed, parent, figures)
-    await using peer = await testbed.startPeer()
-    const before = peer.service.cpuSeconds()
-    await downloadProviders(`http://127.0.0.1:${peer.ports.cachedOriginPlain}/v1/providers/`)
-    figures.add('nginx', peer.service.cpuSeconds() - before)
+    figures.add('nginx', await measureNginxCpuSeconds(testbed))
+    figures.add('floor', await measureFloorCpuSeconds(testbed))
   }
   const job = `${PROVIDERS_MB} MB of providers, ${MODULES.length} registry modules and ${GIT_MODULES} git modules`
   const rows = [
@@ -63,7 +63,9 @@ export async function measureNewSidecar(testbed: BenchEnvironment): Promise<Benc
     ...['whole job', 'start', ...Object.keys(STEPS)].map((name) =>
       rowWithoutTarget(`${name}, CPU time`, formatMeasurement(figures.spread(name), 's')),
     ),
-    rowWithoutTarget('providers, CPU time compared with nginx', formatRatio(figures.ratio('providers', 'nginx'))),
+    rowWithMaxRatio('providers, CPU time compared with nginx', 4, figures.ratio('providers', 'nginx')),
+    rowWithoutTarget('providers, CPU time compared with the floor', formatRatio(figures.ratio('providers', 'floor'))),
+    rowWithoutTarget('the floor, CPU time compared with nginx', formatRatio(figures.ratio('floor', 'nginx'))),
     rowWithoutTarget('peak memory', formatMeasurement(figures.spread('memory'), 'MB')),
   ]
   return { title: 'A new sidecar', method: METHOD, rows }
@@ -100,6 +102,20 @@ async function runJob(testbed: BenchEnvironment, parent: BenchMirror, figures: B
   figures.add('memory', service.peakMB())
 }
 
+async function measureNginxCpuSeconds(testbed: BenchEnvironment): Promise<number> {
+  await using peer = await testbed.startPeer()
+  const before = peer.service.cpuSeconds()
+  await downloadProviders(`http://127.0.0.1:${peer.ports.cachedOriginPlain}/v1/providers/`)
+  return peer.service.cpuSeconds() - before
+}
+
+async function measureFloorCpuSeconds(testbed: BenchEnvironment): Promise<number> {
+  await using bare = await startBareServer(testbed, { tls: false })
+  const before = bare.service.cpuSeconds()
+  for (const { provider } of PROVIDERS) await download(bare.archiveUrl(provider))
+  return bare.service.cpuSeconds() - before
+}
+
 async function cloneGitModules({ url }: BenchMirror, directory: string): Promise<void> {
   for (const path of listGitModulePaths(GIT_MODULES))
     await runBenchTool('git', ['-C', directory, 'clone', '--quiet', new URL(path, url).href])
@@ -124,12 +140,12 @@ async function downloadProviders(base: string): Promise<void> {
   }
 }
 
-async function download(link: string, base: string): Promise<void> {
+async function download(link: string, base?: string): Promise<void> {
   await (await request(link, base)).body?.pipeTo(new WritableStream())
 }
 
 /** @throws Error unless it succeeds */
-async function request(link: string, base: string): Promise<Response> {
+async function request(link: string, base?: string): Promise<Response> {
   const response = await fetch(new URL(link, base), { signal: AbortSignal.timeout(120_000) })
   if (!response.ok) throw new Error(`${response.url} returned ${response.status}: ${await response.text()}`)
   return response

@@ -16,7 +16,7 @@ interface PageSection {
 export const PAGE_SECTIONS: Readonly<Record<string, PageSection>> = {
   plain: { rows: /^\w+, lock file, (?!speedup)/ },
   init: {
-    rows: /^(?!speedup|the same|no lock file)/,
+    rows: /^(?!speedup|no lock file|bare Node)/,
     reading: `The client spends most of its time unpacking, which any cache of unpacked providers avoids. It still hashes the provider, so all caches gain less
 on a CPU without SHA extensions. An empty runner has no cached providers, but its tools are installed.`,
   },
@@ -30,6 +30,7 @@ on a CPU without SHA extensions. An empty runner has no cached providers, but it
     reading:
       'These ratios compare throughput. `host` blocks, `exec` and sidecars use the registry protocol, where a client requests `download` once for each provider.',
   },
+  routes: { rows: /^(?!.*compared)/ },
   token: { rows: /./ },
   archives: { rows: /compared with nginx|^8 clients/, reading: 'These ratios compare throughput, so more is better.' },
   cold: {
@@ -37,12 +38,12 @@ on a CPU without SHA extensions. An empty runner has no cached providers, but it
     reading: 'These ratios compare times, so less is better.',
   },
   requests: { rows: /./ },
-  memory: { rows: /./ },
+  memory: { rows: /^(?!.*(?:compared|above idle))/ },
   clients: { rows: /./ },
   stock: { rows: /inventory|memory|page of 100|^a search$/ },
   seed: { rows: /^5 GB.*: (?:time until ready|written|peak memory|restart|compared)/ },
   morning: { rows: /rate compared|CPU time|peak memory|^cached, `init`s/ },
-  sidecar: { rows: /whole job|compared with nginx|peak memory/ },
+  sidecar: { rows: /whole job|compared with|peak memory/ },
 }
 
 /**

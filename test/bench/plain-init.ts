@@ -53,7 +53,7 @@ export async function measurePlainInit(testbed: BenchEnvironment): Promise<Bench
   const rows: BenchReportRow[] = []
   for (const [client, tool] of CLIENTS) {
     const locked = { ...main, [LOCK_FILE]: (await init(testbed, tool, configs.origin, main)).lockFile }
-    for (const files of [locked, main]) {
+    for (const files of testbed.isForPage ? [locked] : [locked, main]) {
       const cpu = new BenchmarkRounds<string>()
       const candidate = (source: string, config: string) => async () => {
         const before = mirror.service.writtenBytes()

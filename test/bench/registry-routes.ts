@@ -1,21 +1,16 @@
 import { zipSync } from 'fflate'
 import type { BenchEnvironment } from './bench-environment.ts'
+import type { BenchMirror } from './bench-mirror.ts'
 import { downloadWithCurl, runBenchTool } from './load.ts'
-import { type Candidate, compareThroughput, publishDocuments } from './metadata-throughput.ts'
+import { compareThroughput, publishDocuments } from './metadata-throughput.ts'
 import { SERVER_CPU } from './monitored-process.ts'
 import { type BenchReportSection, formatMeasurement, rowWithMaxRatio, rowWithoutTarget } from './row.ts'
 import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
 const PROVIDER = `v1/providers/${BENCH_REGISTRY_HOST}/bench/documents`
 const MODULES = `v1/modules/${BENCH_REGISTRY_HOST}/bench`
-const PATHS = {
-  "a provider's `versions`": `${PROVIDER}/versions`,
-  "a module's `versions`, 700 versions": `${MODULES}/versions-700/aws/versions`,
-  "a module's `versions`, 7,000 versions": `${MODULES}/versions-7000/aws/versions`,
-  "a provider's `download`": `${PROVIDER}/1.0.0/download/linux/amd64`,
-  "a module's `download`": `${MODULES}/versions-700/aws/1.0.0/download`,
-}
-type Route = keyof typeof PATHS
+const PROVIDER_DOWNLOAD = `${PROVIDER}/1.0.0/download/linux/amd64`
+const BASELINE = "a provider's `versions`"
 
 const CLIENT_HEADERS = {
   'User-Agent': 'Terraform/1.13.0 (+https://www.terraform.io)',
@@ -24,7 +19,7 @@ const CLIENT_HEADERS = {
 }
 
 const METHOD = `The metadata requests of an \`init\` with \`host\` blocks, measured like the other metadata. They use TLS and Terraform's headers, so they accept gzip.
-The provider has 400 versions. The provider and the modules each have one cached archive.`
+The provider has 400 versions. The provider and the modules each have one cached archive. Each row repeats one request, as many runners do.`
 
 /** The mirror's CPU time for each metadata request of the registry protocols. */
 export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<BenchReportSection> {
@@ -37,22 +32,31 @@ export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<
     const download = `${mirror.url}${MODULES}/versions-${count}/aws/1.0.0/download`
     await runBenchTool('curl', ['-fsS', '--cacert', testbed.caFile, download])
   }
-  const routes = Object.keys(PATHS) as Route[]
-  const candidates = Object.fromEntries<Candidate>(
-    routes.map((route) => [
-      route,
-      { url: mirror.url + PATHS[route], service: mirror.service, headers: CLIENT_HEADERS },
-    ]),
-  ) as Record<Route, Candidate>
-  const { cpu } = await compareThroughput(testbed.rounds, candidates)
-  const moduleLists = routes.filter((route) => route.startsWith("a module's `versions`"))
+  const urls = Object.entries(await listRouteUrls(testbed, mirror))
+  const candidates = urls.map(([route, url]) => [route, { url, service: mirror.service, headers: CLIENT_HEADERS }])
+  const { cpu } = await compareThroughput<string>(testbed.rounds, Object.fromEntries(candidates))
+  const routes = urls.map(([route]) => route)
   const rows = [
     ...routes.map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
-    ...moduleLists.map((route) =>
-      rowWithMaxRatio(`${route}, compared with a provider's`, 2, cpu.ratio(route, "a provider's `versions`")),
-    ),
+    ...routes
+      .filter((route) => route !== BASELINE)
+      .map((route) => rowWithMaxRatio(`${route}, compared with ${BASELINE}`, 2, cpu.ratio(route, BASELINE))),
   ]
   return { title: 'CPU time of registry requests', method: METHOD, rows }
+}
+
+async function listRouteUrls(testbed: BenchEnvironment, { url }: BenchMirror): Promise<Record<string, string>> {
+  const download = url + PROVIDER_DOWNLOAD
+  const links = JSON.parse(await runBenchTool('curl', ['-fsS', '--cacert', testbed.caFile, download]))
+  return {
+    [BASELINE]: `${url}${PROVIDER}/versions`,
+    "a provider's `download`": download,
+    '`SHA256SUMS`': new URL(links.shasums_url, download).href,
+    'the signature': new URL(links.shasums_signature_url, download).href,
+    "a module's `download`": `${url}${MODULES}/versions-700/aws/1.0.0/download`,
+    "a module's `versions`, 700 versions": `${url}${MODULES}/versions-700/aws/versions`,
+    "a module's `versions`, 7,000 versions": `${url}${MODULES}/versions-7000/aws/versions`,
+  }
 }
 
 /** Versions after 1.0.0, with up to four patch releases for each minor version. */

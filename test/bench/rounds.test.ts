@@ -13,6 +13,15 @@ describe('benchmark statistics', () => {
     expect(rounds.spread('peer')).toEqual({ median: 10, min: 1, max: 100 })
   })
 
+  it('a candidate can be compared with the sum of several peers, or by its difference', () => {
+    const rounds = new BenchmarkRounds<'exec' | 'unpack' | 'hash'>()
+    rounds.add('exec', 6)
+    rounds.add('unpack', 3)
+    rounds.add('hash', 1)
+    expect(rounds.ratio('exec', 'unpack', 'hash').median).toBe(1.5)
+    expect(rounds.difference('exec', 'unpack').median).toBe(3)
+  })
+
   it('the order of the benchmark candidates rotates in each round', async () => {
     const order: string[] = []
     const candidate = (name: string) => async () => order.push(name)

@@ -35,12 +35,20 @@ export class BenchmarkRounds<Name extends string> {
     return computeMedianAndRange(this.#values.get(name) ?? [])
   }
 
-  /** The median and range of the per-round ratios. */
-  ratio(name: Name, peer: Name): MedianAndRange {
-    const peers = this.#values.get(peer) ?? []
-    return computeMedianAndRange(
-      (this.#values.get(name) ?? []).map((value, round) => value / (peers[round] ?? Number.NaN)),
-    )
+  /** The median and range of the per-round ratios to a peer, or to the sum of several peers. */
+  ratio(name: Name, ...peers: [Name, ...Name[]]): MedianAndRange {
+    return this.#compare(name, peers, (value, peer) => value / peer)
+  }
+
+  /** The median and range of the per-round differences. */
+  difference(name: Name, peer: Name): MedianAndRange {
+    return this.#compare(name, [peer], (value, other) => value - other)
+  }
+
+  #compare(name: Name, peers: readonly Name[], compare: (value: number, peer: number) => number): MedianAndRange {
+    const sumPeers = (round: number): number =>
+      peers.reduce((sum, peer) => sum + (this.#values.get(peer)?.[round] ?? Number.NaN), 0)
+    return computeMedianAndRange((this.#values.get(name) ?? []).map((value, round) => compare(value, sumPeers(round))))
   }
 }
 

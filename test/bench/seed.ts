@@ -21,17 +21,19 @@ import {
 } from './row.ts'
 import { BENCH_REGISTRY_HOST } from './static-registry-files.ts'
 
-const SEED_GIGABYTES = [0.5, 5]
+const SMALL_SEED_GB = 0.5
+const LARGE_SEED_GB = 5
 const MODULE_FILES = 120
 
 const METHOD = `Time from process start until a mirror with an empty data directory has imported its \`seed\` and serves. A seed is one uncompressed export in the page
-cache. For each signed provider of 45 MB, it has one module with ${MODULE_FILES} files and 1 MB. Hashing is \`openssl sha256\` of the same file. The signature uses the slower SHA-512.`
+cache. For each signed provider of 45 MB, it has one module with ${MODULE_FILES} files and 1 MB.
+The floor of a signed seed is \`openssl sha512\` of the same file. The signature covers a SHA-512 hash of every byte, which only one core can compute.`
 
 /** How long a sidecar takes to import its seed, with and without `seedInPlace`. */
 export async function measureSeedImport(testbed: BenchEnvironment): Promise<BenchReportSection> {
   const { privateKey, publicKey } = await generateKey({ userIDs: { name: 'bench' } })
   const rows: BenchReportRow[] = []
-  for (const gigabytes of SEED_GIGABYTES) {
+  for (const gigabytes of testbed.isForPage ? [LARGE_SEED_GB] : [SMALL_SEED_GB, LARGE_SEED_GB]) {
     const seed = await createSeed(testbed, gigabytes * 1e9, privateKey)
     for (const row of await measureSeed(testbed, seed, publicKey))
       rows.push({ ...row, what: `${gigabytes} GB, ${row.what}` })
@@ -62,7 +64,7 @@ async function measureSeed(testbed: BenchEnvironment, seed: string, key: string)
     signed: measure('signed', { seedInPlace: true, trustedExportKeys: [key] }),
     async hashing() {
       const startedAt = performance.now()
-      await runBenchTool('openssl', ['sha256', seed])
+      await runBenchTool('openssl', ['sha512', seed])
       return (performance.now() - startedAt) / 1_000
     },
   })
@@ -77,7 +79,7 @@ async function measureSeed(testbed: BenchEnvironment, seed: string, key: string)
     rowWithUpperLimit('in place: peak memory', 256, 'MiB', figures.spread('in place peak')),
     rowWithoutTarget('in place: restart', formatMeasurement(figures.spread('in place restart'), 's')),
     rowWithoutTarget('signed, in place: time until ready', seconds('signed')),
-    rowWithoutTarget('signed, in place: compared with hashing', formatRatio(times.ratio('signed', 'hashing'))),
+    rowWithoutTarget('signed, in place: compared with the floor', formatRatio(times.ratio('signed', 'hashing'))),
     rowWithUpperLimit('signed, in place: written', 50, 'MB', figures.spread('signed written')),
     rowWithUpperLimit('signed, in place: peak memory', 256, 'MiB', figures.spread('signed peak')),
   ]

@@ -1,6 +1,7 @@
 import { type BenchEnvironment, type NginxBaseline, SLOW_ORIGIN_RATE } from './bench-environment.ts'
 import { type BenchMirror, waitForH1Hash } from './bench-mirror.ts'
 import { BENCH_ARCHIVE_BYTES, BENCH_ARCHIVE_PATH, publishBenchArchive } from './cached-archives.ts'
+import { startBareServer } from './floors.ts'
 import { downloadWithCurl } from './load.ts'
 import { measureP99LatencyDuring, PROBE_REQUESTS_PER_SECOND } from './metadata-latency.ts'
 import { BenchmarkRounds, computeMedianAndRange } from './rounds.ts'
@@ -27,6 +28,8 @@ const METHOD = `Time until the client has the last byte of an uncached archive o
 - The origin is nginx, at full speed or with \`limit_rate ${SLOW_ORIGIN_RATE}\`.
 - "Verified" is the default: clients get the first byte after the whole archive is verified. "Progressive" is \`archives.delivery: progressive\`.
 - The peer is nginx with \`proxy_cache\` and \`proxy_cache_lock\`. It stores the archive without hashing it or syncing it to disk.
+- The floor is bare Node.js that receives the archive over TLS, hashes it with SHA-256, writes it and then sends it. A mirror that verifies
+  an archive before it delivers it cannot skip any of these steps. Unlike the mirror, the floor does not sync the file to disk.
 - Metadata latency is measured at ${PROBE_REQUESTS_PER_SECOND} requests per second during a progressive download.
 - The ${CONCURRENT_CLIENTS} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
 
@@ -49,12 +52,14 @@ async function measureFast(testbed: BenchEnvironment, peer: NginxBaseline): Prom
   const seconds = await BenchmarkRounds.run(testbed.rounds, {
     verified: () => fetchByMirror(testbed, {}),
     nginx: () => fetchByNginx(testbed, `https://localhost:${peer.ports.cachedOrigin}/`),
+    floor: () => fetchByBareServer(testbed),
   })
   return [
     rowWithoutTarget(
       'fast origin, verified, compared with a cache miss in nginx',
       formatRatio(seconds.ratio('verified', 'nginx')),
     ),
+    rowWithoutTarget('fast origin, verified, compared with the floor', formatRatio(seconds.ratio('verified', 'floor'))),
   ]
 }
 
@@ -160,6 +165,14 @@ async function warmUp(testbed: BenchEnvironment, mirror: BenchMirror): Promise<v
   await downloadWithCurl(mirror.at(`${provider}/${version}/linux_amd64/archive.zip`), testbed)
   await waitForH1Hash(mirror.at(`${provider}/${version}.json`), testbed.caFile)
   await testbed.archiveFetches()
+}
+
+async function fetchByBareServer(testbed: BenchEnvironment): Promise<number> {
+  await using bare = await startBareServer(testbed, { tls: true })
+  await downloadWithCurl(bare.archiveUrl(WARM_UP.provider), testbed)
+  const { seconds } = await downloadWithCurl(bare.archiveUrl('bench/archive'), testbed)
+  await testbed.archiveFetches()
+  return seconds
 }
 
 let misses = 0

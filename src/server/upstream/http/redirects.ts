@@ -22,6 +22,8 @@ import { AttemptFailed, invalidUpstreamResponseError, isCanceled, toUpstreamErro
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
 const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
+/** How much of a body can wait for its reader, who then gets it as one chunk. */
+const BODY_BUFFER_BYTES = 256 * 1024
 
 /** The rules that all requests of one origin share. */
 export interface OriginRequestRules {
@@ -157,6 +159,7 @@ async function sendOnce(
       headersTimeout: headersTimeoutMs,
       // `readDecodedBody` has its own timeout, which does not count the time of a slow reader.
       bodyTimeout: 0,
+      highWaterMark: BODY_BUFFER_BYTES,
     })
     rules.observer.responded(url.host, statusCode, performance.now() - started)
     // A body may fail while no one reads it. The next read reports the error.

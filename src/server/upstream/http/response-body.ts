@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks'
 import { pipeline, Readable, type Transform } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
 import type { UpstreamMetricsObserver } from './observer.ts'
 import type { StreamingOriginResponse } from './response.ts'
@@ -133,6 +134,9 @@ async function* readWire(
       waiting = true
       timer.refresh()
       const started = performance.now()
+      // TLS delivers 16 kB at a time. Waiting joins all that has arrived, so that later steps run less often.
+      // The wait counts toward the minimum rate, or else a busy process would never notice a slow upstream.
+      if (body.readableDidRead) await nextTurn()
       const next = await chunks.next()
       waiting = false
       if (next.done === true) return

@@ -262,6 +262,17 @@ test("a slow reader does not trigger the upstream's idle timeout or minimum rate
   expect(hash.digest('hex')).toBe(createHash('sha256').update(archive).digest('hex'))
 })
 
+test('a fast download arrives in chunks that are much larger than a TLS record, but limited', async () => {
+  await using server = await startRecordingServer((_request, response) =>
+    response.writeHead(200, { 'content-length': archive.length }).end(archive),
+  )
+  await using client = await createTestOriginClient(server)
+  const chunks = await Array.fromAsync(await client.openArchive(archiveRequest(url)))
+  const largest = Math.max(...chunks.map((chunk) => (chunk.kind === 'bytes' ? chunk.bytes.length : 0)))
+  expect(largest).toBeGreaterThan(128 * 1024)
+  expect(largest).toBeLessThan(512 * 1024)
+})
+
 test('an archive whose Content-Length exceeds the size limit is rejected', async () => {
   await using server = await startRecordingServer((_request, response) =>
     response.writeHead(200, { 'content-length': archive.length }).end(archive),
