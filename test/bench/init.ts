@@ -15,6 +15,7 @@ import {
   formatMeasurement,
   formatRatio,
   rowWithMaxRatio,
+  rowWithMinRatio,
   rowWithoutTarget,
   rowWithUpperLimit,
 } from './row.ts'
@@ -39,6 +40,15 @@ const MAX_RATIOS = {
   /** It also starts the built-in mirror, which verifies and stores its own copy of the zip. */
   cold: 1.75,
 }
+
+/** The floor of `exec -- true`. */
+const BARE_EXEC = `const [, url, caFile] = process.argv
+require('node:https').get(url, { ca: require('node:fs').readFileSync(caFile), agent: false }, (response) => {
+  response.resume()
+  require('node:child_process').execFileSync('true')
+})`
+/** `exec` also loads its code, validates its settings, starts its forwarder and writes the client's configuration. */
+const MAX_START_RATIO = 5
 
 const METHOD = `The real \`terraform init\` runs in a new directory, with a complete lock file unless a row says otherwise. The provider has 700 MB in a zip of about 150 MB, like
 hashicorp/aws.
@@ -134,6 +144,7 @@ export async function measureTerraformInit(testbed: BenchEnvironment): Promise<B
     terragruntCold: () => timeCold(join(home, 'cold'), () => terragrunt('cold')),
     emptyRunner: () => timeCold(cache, () => time(EXEC, team)),
     cold: () => timeCold(cache, () => time(EXEC, {})),
+    bareNothing: () => time([process.execPath, '-e', BARE_EXEC, `${mirror.url}healthz`, caFile], {}),
     bareUnpack: () => timeBareUnpack(testbed, BIG_PROVIDER.provider, origin.fast),
     bareUnpackSlow: () => timeBareUnpack(testbed, BIG_PROVIDER.provider, origin.slow),
   })
@@ -161,13 +172,15 @@ export async function measureTerraformInit(testbed: BenchEnvironment): Promise<B
     overFloor('`exec`, empty runner', 'emptyRunner', 'bareUnpack'),
     overFloor('`exec`, already unpacked', 'unpacked'),
     overFloor('no lock file, `exec`, already unpacked', 'unpackedUnlocked'),
-    speedup('if already unpacked, over the network mirror', 'unpacked', 'mirror'),
+    rowWithMinRatio('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
     speedup("if already unpacked, over Terragrunt's warm cache", 'unpacked', 'terragruntWarm'),
     speedup('on an empty runner, over the network mirror', 'emptyRunner', 'mirror'),
     speedup('with nothing cached, over the origin', 'cold', 'origin'),
     speedup("with nothing cached, over Terragrunt's empty cache", 'cold', 'terragruntCold'),
     rowWithUpperLimit('peak memory of `exec`', 200, 'MB', computeMedianAndRange([Math.max(...peaks)])),
-    rowWithUpperLimit('time of `exec -- true`', 0.3, 's', seconds.spread('nothing')),
+    took('time of `exec -- true`', 'nothing'),
+    took('bare Node.js sends a request and runs `true`', 'bareNothing'),
+    rowWithMaxRatio('`exec -- true`, compared with its floor', MAX_START_RATIO, seconds.ratio('nothing', 'bareNothing')),
   ]
   return { title: 'terraform init', method: METHOD, rows }
 }

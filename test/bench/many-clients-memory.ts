@@ -28,11 +28,12 @@ export async function measureMemoryWithManyClients(testbed: BenchEnvironment): P
     platforms: PLATFORMS,
     archiveBytes: ARCHIVE_BYTES,
   })
-  const memory = new BenchmarkRounds<'different' | 'afterFetch' | 'all' | 'each'>()
+  const memory = new BenchmarkRounds<'different' | 'idle' | 'afterFetch' | 'all' | 'each'>()
   for (let round = 0; round < Math.min(testbed.rounds, ROUNDS); round++) {
-    const { dataDir, peakMB } = await serve(testbed, CLIENTS)
+    const { dataDir, idleMB, peakMB } = await serve(testbed, CLIENTS)
     const half = await serve(testbed, CLIENTS / 2, dataDir)
     const all = await serve(testbed, CLIENTS, dataDir)
+    memory.add('idle', idleMB)
     memory.add('afterFetch', peakMB)
     memory.add('different', await serveDifferent(testbed))
     memory.add('all', all.peakMB)
@@ -40,7 +41,9 @@ export async function measureMemoryWithManyClients(testbed: BenchEnvironment): P
   }
   const rows = [
     rowWithUpperLimit(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
-    rowWithUpperLimit(`${CLIENTS} clients, right after a fetch`, 180, 'MB', memory.spread('afterFetch')),
+    rowWithoutTarget(`${CLIENTS} clients, right after a fetch`, formatMeasurement(memory.spread('afterFetch'), 'MB')),
+    // The section `memory` compares the idle process with its floor.
+    rowWithUpperLimit(`${CLIENTS} clients, right after a fetch, above idle`, 90, 'MB', memory.difference('afterFetch', 'idle')),
     rowWithoutTarget(
       `${CLIENTS} clients of ${PLATFORMS.length} archives, right after a fetch of each`,
       formatMeasurement(memory.spread('different'), 'MB'),
@@ -66,10 +69,11 @@ async function serve(
   testbed: BenchEnvironment,
   clients: number,
   dataDir?: string,
-): Promise<{ dataDir: string; peakMB: number }> {
+): Promise<{ dataDir: string; idleMB: number; peakMB: number }> {
   await using mirror = await testbed.startMirror({ tls: true, ...(dataDir === undefined ? {} : { dataDir }) })
+  const idleMB = mirror.service.residentMB()
   await downloadWithCurl(mirror.at(ARCHIVE), testbed)
   if (dataDir === undefined) await waitForH1Hash(mirror.at('bench/crowd/1.0.0.json'), testbed.caFile)
   await downloadWithCurl(mirror.at(ARCHIVE), { ...testbed, clients })
-  return { dataDir: mirror.dataDir, peakMB: mirror.service.peakMB() }
+  return { dataDir: mirror.dataDir, idleMB, peakMB: mirror.service.peakMB() }
 }

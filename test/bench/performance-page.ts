@@ -16,7 +16,7 @@ interface PageSection {
 export const PAGE_SECTIONS: Readonly<Record<string, PageSection>> = {
   plain: { rows: /^\w+, lock file, (?!speedup)/ },
   init: {
-    rows: /^(?!speedup|no lock file|bare Node)/,
+    rows: /^(?!speedup|no lock file|bare Node|`exec -- true`)/,
     reading: `The client spends most of its time unpacking, which any cache of unpacked providers avoids. It still hashes the provider, so all caches gain less
 on a CPU without SHA extensions. An empty runner has no cached providers, but its tools are installed.`,
   },
@@ -39,7 +39,7 @@ on a CPU without SHA extensions. An empty runner has no cached providers, but it
   },
   requests: { rows: /./ },
   memory: { rows: /^(?!.*(?:compared|above idle))/ },
-  clients: { rows: /./ },
+  clients: { rows: /^(?!.*above idle)/ },
   stock: { rows: /inventory|memory|page of 100|^a search$/ },
   seed: { rows: /^5 GB.*: (?:time until ready|written|peak memory|restart|compared)/ },
   morning: { rows: /rate compared|CPU time|peak memory|^cached, `init`s/ },

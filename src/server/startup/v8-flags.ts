@@ -8,6 +8,8 @@ const SERVER_V8_FLAGS = [
   // The young generation is small. On a busy machine, waiting for other threads takes longer than collecting it.
   '--no-parallel-scavenge',
   '--no-concurrent-array-buffer-sweeping',
+  // On a machine with much memory, V8 otherwise lets the heap grow to four times what is in use.
+  '--heap-growing-percent=50',
 ]
 
 /** Call it after startup, because V8 then rejects the precompiled code of Node.js modules that are not loaded yet. */
