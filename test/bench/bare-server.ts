@@ -16,7 +16,6 @@ const SEND_BYTES = 256 * 1024
 const [origin = '', caFile = '', certFile, keyFile] = process.argv.slice(2)
 
 async function respond(request: IncomingMessage, response: ServerResponse): Promise<void> {
-
   const file = openSync(randomUUID(), 'w+')
   const digest = createHash('sha256')
   let size = 0

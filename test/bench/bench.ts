@@ -3,6 +3,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
+import { measureTokenAuthOverhead } from './authenticated-metadata.ts'
 import { type BenchEnvironment, type BenchScope, openBenchEnvironment } from './bench-environment.ts'
 import { measureCachedArchiveThroughput } from './cached-archives.ts'
 import { measureConcurrentInits } from './concurrent-inits.ts'
@@ -16,7 +17,6 @@ import { measureMemoryWithManyClients } from './many-clients-memory.ts'
 import { measureManyRootModules } from './many-roots.ts'
 import { measureManyTerragruntUnits } from './many-units.ts'
 import { measureMemory } from './memory.ts'
-import { measureTokenAuthOverhead } from './authenticated-metadata.ts'
 import { measureMetadataThroughput } from './metadata-throughput.ts'
 import { measureNewSidecar } from './new-sidecar.ts'
 import { describeRun, formatPerformancePage, PAGE_SECTIONS } from './performance-page.ts'
@@ -130,7 +130,9 @@ async function* measureEach(names: readonly string[], scope: BenchScope): AsyncG
     const startedAt = performance.now()
     const section = await SECTIONS[name]?.measure(testbed).catch((error: unknown) => console.error(error))
     if (!section) continue
-    console.log(`${formatForTerminal(section)}\n${name} took ${Math.round((performance.now() - startedAt) / 1_000)} s\n`)
+    console.log(
+      `${formatForTerminal(section)}\n${name} took ${Math.round((performance.now() - startedAt) / 1_000)} s\n`,
+    )
     yield [name, section]
   }
 }

@@ -44,7 +44,10 @@ export async function measureCloneCost(
     rowWithoutTarget('one clone after a pause, CPU time', formatMeasurement(cpuMs.spread('checked'), 'ms')),
     rowWithoutTarget('one clone without a pause, CPU time', formatMeasurement(cpuMs.spread('fresh'), 'ms')),
     rowWithoutTarget('one clone from nginx, CPU time', formatMeasurement(cpuMs.spread('nginx'), 'ms')),
-    rowWithoutTarget('one check of the git host, CPU time', formatMeasurement(cpuMs.difference('checked', 'fresh'), 'ms')),
+    rowWithoutTarget(
+      'one check of the git host, CPU time',
+      formatMeasurement(cpuMs.difference('checked', 'fresh'), 'ms'),
+    ),
     rowWithMaxRatio('one clone with a check, CPU time compared with nginx', 1, cpuMs.ratio('checked', 'nginx')),
   ]
 }

@@ -180,7 +180,11 @@ export async function measureTerraformInit(testbed: BenchEnvironment): Promise<B
     rowWithUpperLimit('peak memory of `exec`', 200, 'MB', computeMedianAndRange([Math.max(...peaks)])),
     took('time of `exec -- true`', 'nothing'),
     took('bare Node.js sends a request and runs `true`', 'bareNothing'),
-    rowWithMaxRatio('`exec -- true`, compared with its floor', MAX_START_RATIO, seconds.ratio('nothing', 'bareNothing')),
+    rowWithMaxRatio(
+      '`exec -- true`, compared with its floor',
+      MAX_START_RATIO,
+      seconds.ratio('nothing', 'bareNothing'),
+    ),
   ]
   return { title: 'terraform init', method: METHOD, rows }
 }

@@ -43,7 +43,12 @@ export async function measureMemoryWithManyClients(testbed: BenchEnvironment): P
     rowWithUpperLimit(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
     rowWithoutTarget(`${CLIENTS} clients, right after a fetch`, formatMeasurement(memory.spread('afterFetch'), 'MB')),
     // The section `memory` compares the idle process with its floor.
-    rowWithUpperLimit(`${CLIENTS} clients, right after a fetch, above idle`, 90, 'MB', memory.difference('afterFetch', 'idle')),
+    rowWithUpperLimit(
+      `${CLIENTS} clients, right after a fetch, above idle`,
+      90,
+      'MB',
+      memory.difference('afterFetch', 'idle'),
+    ),
     rowWithoutTarget(
       `${CLIENTS} clients of ${PLATFORMS.length} archives, right after a fetch of each`,
       formatMeasurement(memory.spread('different'), 'MB'),

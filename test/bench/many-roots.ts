@@ -102,7 +102,8 @@ export async function measureManyRootModules(testbed: BenchEnvironment): Promise
     terragruntLocked: () => time('terragrunt', { isLocked: true }),
     execLocked: () => time('exec', { isLocked: true }),
     floor: async () =>
-      (await timeInit('mirror', installed)) + (await timeBareUnpack(testbed, MEDIUM_PROVIDER.provider, testbed.origin.fast)),
+      (await timeInit('mirror', installed)) +
+      (await timeBareUnpack(testbed, MEDIUM_PROVIDER.provider, testbed.origin.fast)),
   })
   const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
     rowWithoutTarget(what, formatMeasurement(seconds.spread(name), 's'))
@@ -113,10 +114,24 @@ export async function measureManyRootModules(testbed: BenchEnvironment): Promise
     took("with lock files, Terragrunt's provider cache", 'terragruntLocked'),
     took('with lock files, `exec`', 'execLocked'),
     took('the floor', 'floor'),
-    rowWithMaxRatio('without lock files, `exec`, compared with the floor', MAX_RATIO_UNLOCKED, seconds.ratio('exec', 'floor')),
-    rowWithMaxRatio('with lock files, `exec`, compared with the floor', MAX_RATIO_LOCKED, seconds.ratio('execLocked', 'floor')),
-    rowWithoutTarget("speedup without lock files, over Terragrunt's cache", formatRatio(seconds.ratio('terragrunt', 'exec'))),
-    rowWithoutTarget("speedup with lock files, over Terragrunt's cache", formatRatio(seconds.ratio('terragruntLocked', 'execLocked'))),
+    rowWithMaxRatio(
+      'without lock files, `exec`, compared with the floor',
+      MAX_RATIO_UNLOCKED,
+      seconds.ratio('exec', 'floor'),
+    ),
+    rowWithMaxRatio(
+      'with lock files, `exec`, compared with the floor',
+      MAX_RATIO_LOCKED,
+      seconds.ratio('execLocked', 'floor'),
+    ),
+    rowWithoutTarget(
+      "speedup without lock files, over Terragrunt's cache",
+      formatRatio(seconds.ratio('terragrunt', 'exec')),
+    ),
+    rowWithoutTarget(
+      "speedup with lock files, over Terragrunt's cache",
+      formatRatio(seconds.ratio('terragruntLocked', 'execLocked')),
+    ),
     rowWithoutTarget('disk space through the network mirror', formatMeasurement(disk.spread('mirror'), 'MB')),
     rowWithoutTarget("disk space with Terragrunt's provider cache", formatMeasurement(disk.spread('terragrunt'), 'MB')),
     rowWithUpperLimit('disk space with `exec`', 450, 'MB', disk.spread('exec')),

@@ -5,7 +5,13 @@ import { BENCH_ARCHIVE_PATH, publishBenchArchive } from './cached-archives.ts'
 import { startBareServer } from './floors.ts'
 import { downloadWithCurl } from './load.ts'
 import { BenchmarkRounds } from './rounds.ts'
-import { type BenchReportSection, formatMeasurement, rowWithMaxRatio, rowWithoutTarget, rowWithUpperLimit } from './row.ts'
+import {
+  type BenchReportSection,
+  formatMeasurement,
+  rowWithMaxRatio,
+  rowWithoutTarget,
+  rowWithUpperLimit,
+} from './row.ts'
 
 const REST_MS = 3_000
 const DOWNLOADS = 32
