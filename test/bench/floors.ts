@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { build } from 'esbuild'
+import { build } from 'rolldown'
 import type { BenchEnvironment } from './bench-environment.ts'
 import { SERVER_NODE_COMMAND } from './bench-mirror.ts'
 import { getOriginArchivePath } from './cached-archives.ts'
@@ -59,8 +59,8 @@ function getArchiveUrlPath(testbed: BenchEnvironment, provider: string): string 
 
 /** Returns the path of a CommonJS bundle. Stripping types and importing ES modules would cost time and memory. */
 async function compile({ directory }: BenchEnvironment, program: 'bare-server' | 'bare-unpack'): Promise<string> {
-  const outfile = join(directory, `${program}.cjs`)
+  const file = join(directory, `${program}.cjs`)
   const source = fileURLToPath(new URL(`./${program}.ts`, import.meta.url))
-  await build({ entryPoints: [source], outfile, bundle: true, platform: 'node' })
-  return outfile
+  await build({ input: source, platform: 'node', output: { file, format: 'cjs' } })
+  return file
 }
