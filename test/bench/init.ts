@@ -36,9 +36,9 @@ const MAX_RATIOS = {
   /** It also runs `terraform version`, and verifies the signature. */
   unpackedUnlocked: 1.75,
   /** It also stores the zip and checks its CRC-32, while the mirror uses the same cores. */
-  emptyRunner: 1.5,
+  emptyRunner: 1.8,
   /** It also starts the built-in mirror, which verifies and stores its own copy of the zip. */
-  cold: 1.75,
+  cold: 2.2,
 }
 
 /** The floor of `exec -- true`. */

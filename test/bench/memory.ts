@@ -18,7 +18,7 @@ const DOWNLOADS = 32
 const ROUNDS = 3
 
 /** The mirror adds its own code and libraries to the floor, and uses more parts of Node.js. */
-const MAX_IDLE_RATIO = 2.1
+const MAX_IDLE_RATIO = 1.9
 
 const METHOD = `Resident memory of the process, with the options of \`npm start\`. The idle figure is taken ${REST_MS / 1_000} s after startup. The other two are
 peaks: while ${DOWNLOADS} clients download, and while an archive of 150 MB is fetched, verified and hashed.

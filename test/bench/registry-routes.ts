@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import type { BenchEnvironment } from './bench-environment.ts'
 import type { BenchMirror } from './bench-mirror.ts'
@@ -11,6 +12,10 @@ const PROVIDER = `v1/providers/${BENCH_REGISTRY_HOST}/bench/documents`
 const MODULES = `v1/modules/${BENCH_REGISTRY_HOST}/bench`
 const PROVIDER_DOWNLOAD = `${PROVIDER}/1.0.0/download/linux/amd64`
 const BASELINE = "a provider's `versions`"
+/** Its cost is mostly that of encrypting and sending its bytes, so its floor is nginx with the same bytes. */
+const LONG_LIST = "a module's `versions`, 7,000 versions"
+const LONG_LIST_PATH = `${MODULES}/versions-7000/aws/versions`
+const LONG_LIST_FLOOR = 'the same 7,000 versions from nginx'
 
 const CLIENT_HEADERS = {
   'User-Agent': 'Terraform/1.13.0 (+https://www.terraform.io)',
@@ -34,13 +39,17 @@ export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<
   }
   const urls = Object.entries(await listRouteUrls(testbed, mirror))
   const candidates = urls.map(([route, url]) => [route, { url, service: mirror.service, headers: CLIENT_HEADERS }])
-  const { cpu } = await compareThroughput<string>(testbed.rounds, Object.fromEntries(candidates))
+  await using peer = await testbed.startPeer(SERVER_CPU)
+  await copyCompressedToPeer(testbed, mirror.url + LONG_LIST_PATH)
+  const floor = { url: `https://localhost:${peer.ports.filesTls}/${LONG_LIST_PATH}`, service: peer.service, headers: CLIENT_HEADERS }
+  const { cpu } = await compareThroughput<string>(testbed.rounds, { ...Object.fromEntries(candidates), [LONG_LIST_FLOOR]: floor })
   const routes = urls.map(([route]) => route)
   const rows = [
-    ...routes.map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
+    ...[...routes, LONG_LIST_FLOOR].map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
     ...routes
-      .filter((route) => route !== BASELINE)
+      .filter((route) => route !== BASELINE && route !== LONG_LIST)
       .map((route) => rowWithMaxRatio(`${route}, compared with ${BASELINE}`, 2, cpu.ratio(route, BASELINE))),
+    rowWithMaxRatio(`${LONG_LIST}, compared with nginx`, 2, cpu.ratio(LONG_LIST, LONG_LIST_FLOOR)),
   ]
   return { title: 'CPU time of registry requests', method: METHOD, rows }
 }
@@ -55,8 +64,15 @@ async function listRouteUrls(testbed: BenchEnvironment, { url }: BenchMirror): P
     'the signature': new URL(links.shasums_signature_url, download).href,
     "a module's `download`": `${url}${MODULES}/versions-700/aws/1.0.0/download`,
     "a module's `versions`, 700 versions": `${url}${MODULES}/versions-700/aws/versions`,
-    "a module's `versions`, 7,000 versions": `${url}${MODULES}/versions-7000/aws/versions`,
+    [LONG_LIST]: url + LONG_LIST_PATH,
   }
+}
+
+/** Gives the peer the mirror's compressed response, for `gzip_static`. */
+async function copyCompressedToPeer(testbed: BenchEnvironment, url: string): Promise<void> {
+  const file = join(testbed.directory, 'response.gz')
+  await runBenchTool('curl', ['-fsS', '--cacert', testbed.caFile, '-H', 'Accept-Encoding: gzip', '-o', file, url])
+  await testbed.copyToPeer(`${new URL(url).pathname}.gz`, file)
 }
 
 /** Versions after 1.0.0, with up to four patch releases for each minor version. */
