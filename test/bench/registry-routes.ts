@@ -41,8 +41,15 @@ export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<
   const candidates = urls.map(([route, url]) => [route, { url, service: mirror.service, headers: CLIENT_HEADERS }])
   await using peer = await testbed.startPeer(SERVER_CPU)
   await copyCompressedToPeer(testbed, mirror.url + LONG_LIST_PATH)
-  const floor = { url: `https://localhost:${peer.ports.filesTls}/${LONG_LIST_PATH}`, service: peer.service, headers: CLIENT_HEADERS }
-  const { cpu } = await compareThroughput<string>(testbed.rounds, { ...Object.fromEntries(candidates), [LONG_LIST_FLOOR]: floor })
+  const floor = {
+    url: `https://localhost:${peer.ports.filesTls}/${LONG_LIST_PATH}`,
+    service: peer.service,
+    headers: CLIENT_HEADERS,
+  }
+  const { cpu } = await compareThroughput<string>(testbed.rounds, {
+    ...Object.fromEntries(candidates),
+    [LONG_LIST_FLOOR]: floor,
+  })
   const routes = urls.map(([route]) => route)
   const rows = [
     ...[...routes, LONG_LIST_FLOOR].map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
