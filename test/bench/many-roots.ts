@@ -27,7 +27,7 @@ const MAIN = `terraform {\n  required_providers {\n    big = { source = "${BENCH
 /** The most time for `exec`, as a multiple of the floor. It starts Node.js for each unit. */
 const MAX_RATIO_LOCKED = 1.5
 /** Without a lock file, it also runs `terraform version` and resolves the version in each unit. */
-const MAX_RATIO_UNLOCKED = 1.75
+const MAX_RATIO_UNLOCKED = 1.6
 
 const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB, unpacked. The runner is empty, and the mirror has the provider cached.
 Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.

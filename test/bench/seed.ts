@@ -15,6 +15,7 @@ import {
   type BenchReportSection,
   formatMeasurement,
   formatRatio,
+  rowWithMaxRatio,
   rowWithMinRatio,
   rowWithoutTarget,
   rowWithUpperLimit,
@@ -35,23 +36,28 @@ export async function measureSeedImport(testbed: BenchEnvironment): Promise<Benc
   const rows: BenchReportRow[] = []
   for (const gigabytes of testbed.isForPage ? [LARGE_SEED_GB] : [SMALL_SEED_GB, LARGE_SEED_GB]) {
     const seed = await createSeed(testbed, gigabytes * 1e9, privateKey)
-    for (const row of await measureSeed(testbed, seed, publicKey))
+    for (const row of await measureSeed(testbed, seed, { key: publicKey, isSmall: gigabytes === SMALL_SEED_GB }))
       rows.push({ ...row, what: `${gigabytes} GB, ${row.what}` })
     await rm(seed)
   }
   return { title: 'Seeding', method: METHOD, rows }
 }
 
-async function measureSeed(testbed: BenchEnvironment, seed: string, key: string): Promise<BenchReportRow[]> {
+async function measureSeed(
+  testbed: BenchEnvironment,
+  seed: string,
+  { key, isSmall }: { key: string; isSmall: boolean },
+): Promise<BenchReportRow[]> {
   const dataDir = join(testbed.directory, 'seeded')
   type Setup = 'copied' | 'in place' | 'signed'
-  const figures = new BenchmarkRounds<`${Setup} ${'peak' | 'written' | 'restart'}`>()
+  const figures = new BenchmarkRounds<`${Setup} ${'ready' | 'peak' | 'written' | 'restart'}`>()
   const measure = (setup: Setup, config: object) => async () => {
     const start = async () => {
       await using mirror = await testbed.startMirror({ tls: true, dataDir, config: { seed, ...config } })
       return { seconds: mirror.readyMs / 1_000, peak: mirror.service.peakMB(), bytes: mirror.service.writtenBytes() }
     }
     const { seconds, peak, bytes } = await start()
+    figures.add(`${setup} ready`, seconds)
     figures.add(`${setup} peak`, peak)
     figures.add(`${setup} written`, bytes / 1e6)
     figures.add(`${setup} restart`, (await start()).seconds)
@@ -70,7 +76,14 @@ async function measureSeed(testbed: BenchEnvironment, seed: string, key: string)
   })
   const seconds = (name: Parameters<typeof times.spread>[0]) => formatMeasurement(times.spread(name), 's')
   return [
-    rowWithMinRatio('ready in place, times faster than copied', 10, times.ratio('copied', 'inPlace')),
+    // With a small seed, most of the time is the start of the process. Its floor is a restart, which imports nothing.
+    isSmall
+      ? rowWithMaxRatio(
+          'ready in place, compared with a restart',
+          2,
+          figures.ratio('in place ready', 'in place restart'),
+        )
+      : rowWithMinRatio('ready in place, times faster than copied', 10, times.ratio('copied', 'inPlace')),
     rowWithoutTarget('copied: time until ready', seconds('copied')),
     rowWithoutTarget('copied: written', formatMeasurement(figures.spread('copied written'), 'MB')),
     rowWithUpperLimit('copied: peak memory', 256, 'MiB', figures.spread('copied peak')),
