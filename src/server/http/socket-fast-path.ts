@@ -63,7 +63,7 @@ export class SocketFastPath {
     const peer = socket.remoteAddress
     let lastResponseBytes = 0
     const onData = (bytes: Buffer): void => {
-      const known = this.#findAuthenticated(bytes)
+      const known = this.#findAuthenticated(bytes, peer)
       // TLS reports the end of a write only in the next tick, so the last response may still count as unsent.
       const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
       const variant = known && isReading ? this.#responseCache.find(known.key, known.parsed.accepted) : undefined
@@ -113,20 +113,30 @@ export class SocketFastPath {
       const key = this.#responseCache.getKey(view, incoming)
       if (key === undefined) return
       const size = ENTRY_BYTES + key.length + bytes.length
-      this.#known.set(digestRequest(bytes), { parsed, key, viewId: view.id }, { size })
+      this.#known.set(
+        this.#nameRequest(bytes, incoming.socket.remoteAddress),
+        { parsed, key, viewId: view.id },
+        { size },
+      )
     }
   }
 
   /** The request that had these bytes, if they still identify the same caller. */
-  #findAuthenticated(bytes: Buffer): KnownRequest | undefined {
+  #findAuthenticated(bytes: Buffer, peer: string | undefined): KnownRequest | undefined {
     if (bytes.length > MAX_REQUEST_BYTES) return undefined
-    const digest = digestRequest(bytes)
-    const known = this.#known.get(digest)
+    const name = this.#nameRequest(bytes, peer)
+    const known = this.#known.get(name)
     if (known === undefined) return undefined
     // Credentials expire, and a reload gives every caller another view, or none.
     if (this.#identify(known.parsed, bytes)?.view.id === known.viewId) return known
-    this.#known.delete(digest)
+    this.#known.delete(name)
     return undefined
+  }
+
+  /** A digest, because the bytes may have a token. They can name another host if a trusted proxy sends them. */
+  #nameRequest(bytes: Buffer, peer: string | undefined): string {
+    const digest = hash('sha256', bytes, 'base64')
+    return this.#proxies().has(peer) ? `proxy ${digest}` : digest
   }
 
   /** Undefined for a caller that is rejected, or whose JWT must be verified first. The HTTP server handles both. */
@@ -138,11 +148,6 @@ export class SocketFastPath {
     caller.catch(() => undefined)
     return undefined
   }
-}
-
-/** Requests may have tokens, so only their digests are kept and compared. */
-function digestRequest(bytes: Buffer): string {
-  return hash('sha256', bytes, 'base64')
 }
 
 /** True for exactly one complete request head: then the first request that Node parses is this one. */

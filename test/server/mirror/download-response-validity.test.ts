@@ -1,4 +1,6 @@
+import { once } from 'node:events'
 import { rm } from 'node:fs/promises'
+import { Agent, get } from 'node:https'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ItemUsageTracker } from '../../../src/server/cache/inventory/item-usage-tracker.ts'
 import { ModuleService } from '../../../src/server/mirror/modules/module-service.ts'
@@ -212,6 +214,20 @@ describe('download metadata that depends on its request', () => {
     expect(await isAbsolute({ 'user-agent': 'Terraform/1.11.4' })).toBe(false)
     expect(await isAbsolute({ ...go, via: '1.1 proxy' })).toBe(false)
     expect(await isAbsolute({ ...go, [RELATIVE_LINKS_HEADER]: '1' })).toBe(false)
+  })
+
+  it('has links to publicUrl for a trusted proxy, but not for another peer that sends the same bytes', async () => {
+    const publicUrl = 'https://mirror.example.test/'
+    const { mirror } = await start({ publicUrl, auth: 'off', listen: { trustedProxies: ['127.0.0.1'] } })
+    const isAbsolute = async (localAddress: string) => {
+      const agent = new Agent({ keepAlive: true, ca: mirror.caPem, family: 4, localAddress })
+      const options = { agent, headers: { 'x-forwarded-host': 'mirror.example.test' } }
+      const [response] = await once(get(new URL(LOCATION, mirror.url), options), 'response')
+      agent.destroy()
+      return response.headers['x-terraform-get'].startsWith(publicUrl)
+    }
+    for (let each = 0; each < 3; each++)
+      expect([await isAbsolute('127.0.0.2'), await isAbsolute('127.0.0.1')]).toEqual([false, true])
   })
 
   it("has the mirror's own signature for clients, and never for another mirror", async () => {
