@@ -11,6 +11,7 @@ import { RELATIVE_LINKS_HEADER } from '../../../src/terraform/protocol/client-pr
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../src/terraform/protocol/diagnostic-request.ts'
 import { HOPS_HEADER } from '../../../src/terraform/protocol/hops.ts'
 import { getBlobFilePath } from '../../fixtures/cached-archive.ts'
+import { freePort } from '../../fixtures/free-port.ts'
 import { runAdminCommand } from '../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror, type TestMirrorOptions } from '../../fixtures/mirror-fixture.ts'
 import { REGISTRY_HOST } from '../../fixtures/mirror-workspace.ts'
@@ -217,8 +218,9 @@ describe('download metadata that depends on its request', () => {
   })
 
   it('has links to publicUrl for a trusted proxy, but not for another peer that sends the same bytes', async () => {
-    const publicUrl = 'https://mirror.example.test/'
-    const { mirror } = await start({ publicUrl, auth: 'off', listen: { trustedProxies: ['127.0.0.1'] } })
+    const port = await freePort()
+    const publicUrl = `https://mirror.example.test:${port}/`
+    const { mirror } = await start({ publicUrl, auth: 'off', listen: { port, trustedProxies: ['127.0.0.1'] } })
     const isAbsolute = async (localAddress: string) => {
       const agent = new Agent({ keepAlive: true, ca: mirror.caPem, family: 4, localAddress })
       const options = { agent, headers: { 'x-forwarded-host': 'mirror.example.test' } }
