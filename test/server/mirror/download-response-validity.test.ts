@@ -219,12 +219,12 @@ describe('download metadata that depends on its request', () => {
 
   it('has links to publicUrl for a trusted proxy, but not for another peer that sends the same bytes', async () => {
     const port = await freePort()
-    const publicUrl = `https://mirror.example.test:${port}/`
+    const publicUrl = `https://localhost:${port}/`
     const { mirror } = await start({ publicUrl, auth: 'off', listen: { port, trustedProxies: ['127.0.0.1'] } })
     const isAbsolute = async (localAddress: string) => {
-      const agent = new Agent({ keepAlive: true, ca: mirror.caPem, family: 4, localAddress })
-      const options = { agent, headers: { 'x-forwarded-host': 'mirror.example.test' } }
-      const [response] = await once(get(new URL(LOCATION, mirror.url), options), 'response')
+      const agent = new Agent({ keepAlive: true, ca: mirror.caPem, localAddress })
+      const options = { agent, headers: { 'x-forwarded-host': 'localhost' } }
+      const [response] = await once(get(`https://127.0.0.1:${port}${LOCATION}`, options), 'response')
       agent.destroy()
       return response.headers['x-terraform-get'].startsWith(publicUrl)
     }
