@@ -38,7 +38,7 @@ const MAX_RATIOS = {
   /** It also stores the zip and checks its CRC-32, while the mirror uses the same cores. */
   emptyRunner: 1.8,
   /** It also starts the built-in mirror, which verifies and stores its own copy of the zip. */
-  cold: 2.2,
+  cold: 1.8,
 }
 
 /** The floor of `exec -- true`. */

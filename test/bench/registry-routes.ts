@@ -12,6 +12,8 @@ const PROVIDER = `v1/providers/${BENCH_REGISTRY_HOST}/bench/documents`
 const MODULES = `v1/modules/${BENCH_REGISTRY_HOST}/bench`
 const PROVIDER_DOWNLOAD = `${PROVIDER}/1.0.0/download/linux/amd64`
 const BASELINE = "a provider's `versions`"
+const PARSED_LIST = "a provider's `versions`, through Node's HTTP server"
+const SHORT_LIST = "a module's `versions`, 700 versions"
 /** Its cost is mostly that of encrypting and sending its bytes, so its floor is nginx with the same bytes. */
 const LONG_LIST = "a module's `versions`, 7,000 versions"
 const LONG_LIST_PATH = `${MODULES}/versions-7000/aws/versions`
@@ -24,7 +26,9 @@ const CLIENT_HEADERS = {
 }
 
 const METHOD = `The metadata requests of an \`init\` with \`host\` blocks, measured like the other metadata. They use TLS and Terraform's headers, so they accept gzip.
-The provider has 400 versions. The provider and the modules each have one cached archive. Each row repeats one request, as many runners do.`
+The provider has 400 versions. The provider and the modules each have one cached archive. Each row repeats one request, as many runners do.
+A repeated version list is served directly on the socket. The other responses expire after a second, and their connections then move to Node's HTTP server.
+Their floor is therefore a version list on that path, where a cookie sends it.`
 
 /** The mirror's CPU time for each metadata request of the registry protocols. */
 export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<BenchReportSection> {
@@ -48,14 +52,16 @@ export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<
   }
   const { cpu } = await compareThroughput<string>(testbed.rounds, {
     ...Object.fromEntries(candidates),
+    [PARSED_LIST]: { url: `${mirror.url}${PROVIDER}/versions`, service: mirror.service, headers: { ...CLIENT_HEADERS, Cookie: 'a=b' } },
     [LONG_LIST_FLOOR]: floor,
   })
   const routes = urls.map(([route]) => route)
   const rows = [
-    ...[...routes, LONG_LIST_FLOOR].map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
+    ...[...routes, LONG_LIST_FLOOR, PARSED_LIST].map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
     ...routes
-      .filter((route) => route !== BASELINE && route !== LONG_LIST)
-      .map((route) => rowWithMaxRatio(`${route}, compared with ${BASELINE}`, 2, cpu.ratio(route, BASELINE))),
+      .filter((route) => ![BASELINE, SHORT_LIST, LONG_LIST].includes(route))
+      .map((route) => rowWithMaxRatio(`${route}, compared with its floor`, 2, cpu.ratio(route, PARSED_LIST))),
+    rowWithMaxRatio(`${SHORT_LIST}, compared with a provider's`, 2, cpu.ratio(SHORT_LIST, BASELINE)),
     rowWithMaxRatio(`${LONG_LIST}, compared with nginx`, 2, cpu.ratio(LONG_LIST, LONG_LIST_FLOOR)),
   ]
   return { title: 'CPU time of registry requests', method: METHOD, rows }
@@ -70,7 +76,7 @@ async function listRouteUrls(testbed: BenchEnvironment, { url }: BenchMirror): P
     '`SHA256SUMS`': new URL(links.shasums_url, download).href,
     'the signature': new URL(links.shasums_signature_url, download).href,
     "a module's `download`": `${url}${MODULES}/versions-700/aws/1.0.0/download`,
-    "a module's `versions`, 700 versions": `${url}${MODULES}/versions-700/aws/versions`,
+    [SHORT_LIST]: `${url}${MODULES}/versions-700/aws/versions`,
     [LONG_LIST]: url + LONG_LIST_PATH,
   }
 }
