@@ -52,12 +52,18 @@ export async function measureRegistryRoutes(testbed: BenchEnvironment): Promise<
   }
   const { cpu } = await compareThroughput<string>(testbed.rounds, {
     ...Object.fromEntries(candidates),
-    [PARSED_LIST]: { url: `${mirror.url}${PROVIDER}/versions`, service: mirror.service, headers: { ...CLIENT_HEADERS, Cookie: 'a=b' } },
+    [PARSED_LIST]: {
+      url: `${mirror.url}${PROVIDER}/versions`,
+      service: mirror.service,
+      headers: { ...CLIENT_HEADERS, Cookie: 'a=b' },
+    },
     [LONG_LIST_FLOOR]: floor,
   })
   const routes = urls.map(([route]) => route)
   const rows = [
-    ...[...routes, LONG_LIST_FLOOR, PARSED_LIST].map((route) => rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs'))),
+    ...[...routes, LONG_LIST_FLOOR, PARSED_LIST].map((route) =>
+      rowWithoutTarget(route, formatMeasurement(cpu.spread(route), 'µs')),
+    ),
     ...routes
       .filter((route) => ![BASELINE, SHORT_LIST, LONG_LIST].includes(route))
       .map((route) => rowWithMaxRatio(`${route}, compared with its floor`, 2, cpu.ratio(route, PARSED_LIST))),
