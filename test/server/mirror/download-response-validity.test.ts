@@ -218,9 +218,13 @@ describe('download metadata that depends on its request', () => {
   })
 
   it('has links to publicUrl for a trusted proxy, but not for another peer that sends the same bytes', async () => {
+    await using origin = await startOrigin()
+    publishNetModule(origin, '1.0.0')
     const port = await freePort()
     const publicUrl = `https://localhost:${port}/`
-    const { mirror } = await start({ publicUrl, auth: 'off', listen: { port, trustedProxies: ['127.0.0.1'] } })
+    const config = { publicUrl, auth: 'off', listen: { port, trustedProxies: ['127.0.0.1'] } }
+    await using mirror = await startMirror({ origin, config, now: createClock().now })
+    await requestModuleDownload(mirror, NET_MODULE, '1.0.0')
     const isAbsolute = async (localAddress: string) => {
       const agent = new Agent({ keepAlive: true, ca: mirror.caPem, localAddress })
       const options = { agent, headers: { 'x-forwarded-host': 'localhost' } }

@@ -204,6 +204,7 @@ describe.skipIf(!ready)('a cached module', () => {
     expect(await fetchModuleFiles(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# before\n' })
     // Not even a lost archive is replaced by the new commit.
     await rm(getBlobFilePath(mirror, first.digest))
+    expireCachedMetadata()
     const lost = await requestModuleDownload(mirror, module, '1.0.0')
     expect([lost.status, lost.json().code]).toEqual([502, 'RELEASE_CHANGED'])
     expect(lost.json().error).toContain(before)

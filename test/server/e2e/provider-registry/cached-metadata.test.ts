@@ -14,6 +14,7 @@ import {
   requestProviderVersions,
   resolveMirrorLink,
 } from '../../../fixtures/registry-client.ts'
+import { TestClock } from '../../../fixtures/test-clock.ts'
 
 /** How the provider registry protocol responds from the cache alone, and how it repairs incomplete records. */
 
@@ -192,9 +193,15 @@ describe('incomplete records', () => {
       await using directory = await createWarmDirectory([provider])
       const keys = Buffer.from(JSON.stringify(release.document(CACHED)?.signing_keys))
       const bytes = { sums: release.sums, signature: release.signature ?? Buffer.alloc(0), keys }[lost]
-      const lose = (mirror: TestMirror) => rm(getBlobFilePath(mirror, sha256(bytes)))
+      const clock = new TestClock()
+      const options = { origin, directory: directory.path, now: clock.now }
+      const lose = async (mirror: TestMirror) => {
+        await rm(getBlobFilePath(mirror, sha256(bytes)))
+        // The mirror repeats a response for a second without looking for its files.
+        clock.advance(1_000)
+      }
       {
-        await using sealed = await startMirror({ origin, directory: directory.path, config: lenient(SEALED) })
+        await using sealed = await startMirror({ ...options, config: lenient(SEALED) })
         const path = downloadMetadataPath(provider, '1.0.0', CACHED)
         const { shasums_url: sums } = (await sealed.request(path)).json()
         await lose(sealed)
@@ -205,7 +212,7 @@ describe('incomplete records', () => {
         // The network mirror protocol needs only the recorded verification result.
         expect((await sealed.archive(provider, '1.0.0', CACHED)).status).toBe(200)
       }
-      await using mirror = await startMirror({ origin, directory: directory.path, config: lenient() })
+      await using mirror = await startMirror({ ...options, config: lenient() })
       const found = await fetchProviderPackage(mirror, provider, '1.0.0', CACHED)
       expect(found.sums.body.equals(release.sums)).toBe(true)
       expect(found.document.signing_keys).toEqual(release.document(CACHED)?.signing_keys)
