@@ -174,6 +174,17 @@ describe('a repeated download or location', () => {
     expect(chose.mock.calls).toMatchObject([[{ item: `${PROVIDER} 1.0.0` }, {}]])
   })
 
+  it('saves no traffic, even if its archive was downloaded before', async () => {
+    const { clock, mirror } = await start()
+    await fetchProviderPackage(mirror, WIDGET_PROVIDER, '1.0.0', LINUX_PLATFORM)
+    const readSavedBytes = async () => Number(/^terramirror_\w*saved\w* (\d+)$/m.exec(await mirror.metrics())?.[1])
+    await expect.poll(readSavedBytes).toBeGreaterThan(0)
+    const before = await readSavedBytes()
+    clock.advance(1_000)
+    await requestCached(mirror, DOWNLOAD)
+    expect(await readSavedBytes()).toBe(before)
+  })
+
   it('counts no use for a probe, and a cached probe does not hide the use by a client', async () => {
     const { clock, mirror } = await start()
     clock.advance(1_000)

@@ -41,6 +41,20 @@ describe.runIf(findGitHttpBackend())('a check of a repository', () => {
     expect((await check()).via).toBe('http')
   })
 
+  test('leaves the refs that a replica compares with its bucket readable without git', async () => {
+    const { check, store, move } = await openSettledStore()
+    const readRefs = (signal: AbortSignal) =>
+      Promise.all([store.commits(STORED_REPOSITORY, signal), store.head(STORED_REPOSITORY, signal)])
+    const before = await readRefs(new AbortController().signal)
+    // No git command can run with this signal.
+    const withoutGit = AbortSignal.abort()
+    await check()
+    expect(await readRefs(withoutGit)).toEqual(before)
+    move('refs/heads/topic')
+    await check()
+    await expect(readRefs(withoutGit)).rejects.toThrow()
+  })
+
   test('still reports moved and deleted release tags without git', async () => {
     const { check, move, origin } = await openSettledStore()
     move('refs/tags/v1.0.0')
