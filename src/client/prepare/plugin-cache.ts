@@ -3,7 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { LOCK_FILE_NAME } from '../../terraform/hcl/lock-file.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../terraform/protocol/diagnostic-request.ts'
-import { BANNED_BY_POLICY, EXPLAIN_MISSING_VERSION_PATH } from '../../terraform/protocol/missing-version.ts'
+import { EXPLAIN_MISSING_VERSION_PATH } from '../../terraform/protocol/missing-version.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { ExecSession } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
@@ -57,6 +57,5 @@ async function fetchVerdict(
   const response = await connection.request(EXPLAIN_MISSING_VERSION_PATH + query, { headers, signal })
   const { message, fields } = await connection.readRejection(response)
   if (response.statusCode === 200) return entry
-  const isBanned = fields.upstreamSubcode === 'BANNED_BY_POLICY' || message.includes(BANNED_BY_POLICY)
-  return isBanned ? { ...entry, ban: message } : undefined
+  return fields.upstreamSubcode === 'BANNED_BY_POLICY' ? { ...entry, ban: message } : undefined
 }

@@ -14,16 +14,6 @@ export const OIDC_CLOCK_SKEW_SECONDS = 60
 /** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
 export const JWT_LACKS_CLAIM_MESSAGE = 'its issuer left out the claim'
 
-/** Parts of the message with the subcode `NO_IDENTITY`. The `login` of version 1.6 knows only these words. */
-export const OIDC_NO_IDENTITY_MESSAGES = {
-  claims: 'its claims match no identity',
-  audience: 'it was issued for another audience',
-  issuer: 'its issuer is not configured here',
-}
-
-/** Precedes `[INDEX]` in the message with the subcode `IDENTITY_MISSPELLED`. The `login` of 1.6 reads that index. */
-export const AUDIENCE_OR_ISSUER_TYPO_MESSAGE = 'its audience or issuer is spelled differently in auth.identities'
-
 /** True if the claim `aud` or `iss` has the expected value, apart from case, scheme, `:443` and a final slash. */
 export function claimMatchesLoosely(claim: unknown, expected: string): boolean {
   const plain = (url: string) => url.toLowerCase().replace(/^https?:\/\/|(?::443)?\/?$/g, '')

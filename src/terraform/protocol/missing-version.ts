@@ -11,7 +11,7 @@ export const EXPLAIN_MISSING_VERSION_PATH = 'v1/client/explain/'
 /** The same for `?repository=git::https://HOST/PATH&ref=REF`. */
 export const EXPLAIN_MISSING_GIT_REF_PATH = 'v1/client/explain-ref'
 
-/** Part of the message with the subcode of this name. Mirrors and commands of version 1.6 know only these words. */
+/** Part of the message with the subcode of this name. */
 export const BANNED_BY_POLICY = 'is banned by the policy of this mirror'
 
 /** In that message, it precedes the versions that the caller can use instead. */

@@ -182,7 +182,7 @@ describe.runIf(hasPrograms('curl'))('POST /warm from curl', () => {
     const result = await warm(`pin=${name}&client=tofu${query}`, lockOf('alphabet'))
     const set = { items: [itemOf('alpha'), itemOf('alphabet')], incomplete: expect.any(String) }
     expect([result.error, result.pin]).toMatchObject([error, set])
-    const body = { jobs: [result.id], allowUncovered: true }
+    const body = { jobs: [result.id] }
     expect((await requestAdmin(mirror, `/pins/${name}`, { method: 'PUT', body })).json).toMatchObject(set)
   })
 
