@@ -15,6 +15,8 @@ interface CoverageTextOptions {
   readonly fullListCommand?: string
   /** Repeat a cause for each entry that has it. */
   readonly repeatsCauses?: boolean
+  /** If everything is covered, format only the warnings and notes. */
+  readonly isBrief?: boolean
 }
 
 /** Formats the root modules that `warm` found, and what it did not cover. Empty if there are neither. */
@@ -22,7 +24,13 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: 
   if (coverage === undefined) return []
   const { roots, rootCount, notCovered, notCoveredCount, warnings = [], withoutRefCount = 0 } = coverage
   if (rootCount + notCoveredCount + warnings.length + withoutRefCount === 0) return []
-  const { fullListCommand } = options
+  const { fullListCommand, isBrief } = options
+  const remarks = [
+    ...(warnings.length === 0 ? [] : ['warnings:']),
+    ...formatGaps(warnings, warnings.length, options),
+    ...formatNotes(coverage, fullListCommand),
+  ]
+  if (isBrief && notCoveredCount === 0) return remarks
   const shownRoots = roots.slice(0, fullListCommand === undefined ? undefined : MAX_ROOTS)
   return [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
@@ -33,9 +41,7 @@ export function formatWarmCoverage(coverage: WarmCoverage | undefined, options: 
     ...(rootCount > shownRoots.length ? [`  and ${rootCount - shownRoots.length} more`] : []),
     `not covered: ${notCoveredCount || 'nothing'}`,
     ...formatGaps(notCovered, notCoveredCount, options),
-    ...(warnings.length === 0 ? [] : ['warnings:']),
-    ...formatGaps(warnings, warnings.length, options),
-    ...formatNotes(coverage, fullListCommand),
+    ...remarks,
   ]
 }
 

@@ -9,6 +9,13 @@ import { formatSameCause, groupByCause, limitCauses } from './failure-cause.ts'
 import { formatJobItemResult, formatOutcomeCounts } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
 
+interface JobResultOptions {
+  readonly json: boolean
+  readonly details?: readonly string[]
+  /** Leave out the roots of a successful warm that covers everything. */
+  readonly isBrief?: boolean
+}
+
 /**
  * Prints a summary, each cause of failure, `details`, and what is not covered. With `json`, prints the job and
  * its failed items. Returns the exit code.
@@ -16,11 +23,15 @@ import type { FinishedJob } from './watch.ts'
  */
 export async function printJobResult(
   finished: FinishedJob,
-  { json, details = [] }: { readonly json: boolean; readonly details?: readonly string[] },
+  { json, details = [], isBrief = false }: JobResultOptions,
 ): Promise<ExitCode> {
   const { job, failedItems, isInterrupted } = finished
-  const coverage = formatWarmCoverage(job.coverage, { fullListCommand: `terramirror jobs show ${job.id}` })
-  const advice = describeWaysToSucceed(findJobFailure(job), job.coverage)
+  const failure = findJobFailure(job)
+  const coverage = formatWarmCoverage(job.coverage, {
+    fullListCommand: `terramirror jobs show ${job.id}`,
+    isBrief: isBrief && failure === undefined,
+  })
+  const advice = describeWaysToSucceed(failure, job.coverage)
   await (json
     ? printJson({ ...job, items: failedItems, next: null })
     : print([...formatResult(finished), ...details, ...coverage, ...advice]))
