@@ -7,6 +7,7 @@ import {
 import { expandExclusion, listExcludedPatterns } from '../terraform/protocol/ban-reason.ts'
 import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import { isGlobSuperset } from '../terraform/protocol/glob.ts'
+import { detectItemKind } from '../terraform/protocol/item-address.ts'
 import { matchConfiguredOrigin } from '../terraform/protocol/origin-key.ts'
 import { findMirroredProgramByAddress } from '../terraform/protocol/programs.ts'
 import { isDenyAllPolicy } from './policy-comparison.ts'
@@ -15,6 +16,9 @@ import type { Config } from './schema.ts'
 import type { ReportAccessMistake, SettingPath } from './schema-path.ts'
 
 const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
+
+export const VERSION_RULE_FORMS =
+  'HOST/NAMESPACE/TYPE is a provider, HOST/NAMESPACE/NAME/SYSTEM is a module, and git repositories have no version rules'
 
 const PATTERN_SETTINGS = [
   ['providers', 'include'],
@@ -54,6 +58,7 @@ export function reportIneffectivePolicyRules(
       if (isServed(config.origins, TERRAFORM) && isServed(config.origins, OPENTOFU))
         reviewHostless(rules, setting, patterns, reportBelow)
     }
+    reviewVersionRules(rules, { isNamed: path[0] === 'policies' }, reportBelow)
     reviewGitHosts(rules, config, reportBelow)
     reviewMinimumAge(rules, config, reportBelow)
   }
@@ -100,6 +105,21 @@ function reviewRegistryHosts(
     const hint = isHostless ? '; a pattern without a host means that registry' : ''
     const isUnsafe = mayMeanOtherHost && wouldRestrictAt('*', rules, setting, pattern)
     report(setting.slice(0, 1), explainUnknownHost(pattern, 'origins', hint), isUnsafe)
+  }
+}
+
+/** Finds rules for items that the policy denies anyway. Most often, a module's pattern lacks a part. */
+function reviewVersionRules(rules: PolicyRules, { isNamed }: { isNamed: boolean }, report: ReportAccessMistake): void {
+  if (isNamed && isDenyAllPolicy(rules)) return
+  for (const pattern of new Set(rules.versions.map((rule) => rule.pattern))) {
+    if (findMirroredProgramByAddress(pattern)) continue
+    const section = detectItemKind(pattern) === 'provider' ? 'providers' : 'modules'
+    const selection = rules[section]
+    const overlaps = (other: AddressPattern) => intersectAddressPatterns(other, pattern) !== undefined
+    const isAllowed = selection === undefined ? !isNamed : (selection.include?.some(overlaps) ?? true)
+    if (isAllowed) continue
+    const remedy = `allow them in "${section}", or correct the pattern: ${VERSION_RULE_FORMS}`
+    report(['versions'], `${pattern} matches nothing, because this policy allows no such ${section}; ${remedy}`, false)
   }
 }
 

@@ -38,6 +38,7 @@ import { diagnoseSigningKey } from './signing-key.ts'
 import { diagnoseDiskSpace } from './space.ts'
 import { diagnoseTransparentCertificate, diagnoseTransparentHosts } from './transparent.ts'
 import { diagnoseUnsignedProvidersAtSidecar } from './unsigned-providers.ts'
+import { diagnoseVersionRules } from './version-rules.ts'
 
 const CHECK_TIMEOUT_MS = 30_000
 
@@ -167,6 +168,7 @@ async function diagnoseMirror(options: DiagnosticsOptions): Promise<readonly Doc
     ...createDoctorGitHostChecks(context),
     ...createBucketChecks(context),
     ...createDoctorOriginChecks(context),
+    { name: 'version rules', run: (signal) => diagnoseVersionRules(context, signal) },
     ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => diagnoseParentMirror(context, signal) }] : []),
     { name: 'unsigned providers', run: async () => diagnoseUnsignedProvidersAtSidecar(config) },
     ...clientChecks,

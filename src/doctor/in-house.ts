@@ -2,6 +2,7 @@ import { tmpdir } from 'node:os'
 import { hasErrorCode, isMirrorError } from '../base/errors.ts'
 import { getErrnoCode } from '../base/files/storage-error.ts'
 import { listFirst } from '../base/list-first.ts'
+import type { Config } from '../config/schema.ts'
 import { openInHouseDirectory } from '../server/in-house/origin.ts'
 import {
   findBrokenModuleSymlinks,
@@ -39,17 +40,10 @@ export async function diagnoseInHouseOrigin(
   const findings: DoctorFinding[] = []
   const addProblem = ({ path, level, text, remedy }: InHouseFileProblem): void =>
     void findings.push((level === 'rejected' ? report.problem : report.warning)(`${path} ${text}`, remedy))
-  const parts = {
-    config,
-    report: addProblem,
-    hasWorked: async () => true,
-    workspaces: new DiskTempWorkspaceFactory(tmpdir()),
-    limits: getModuleSizeLimits(config),
-  }
   const root = config.origins[hostname]?.filesystem
   const counts = { provider: 0, module: 0 }
   try {
-    const directory = await openInHouseDirectory(hostname, parts)
+    const directory = await openDoctorDirectory(hostname, config, addProblem)
     findings.push(...checkOriginKeys(directory, report))
     for (const item of await directory.scan(signal)) {
       const results: ReleaseCheck[] = []
@@ -67,6 +61,21 @@ export async function diagnoseInHouseOrigin(
     if (signal.aborted) return [...findings, report.skipped(`${root} is too large to be verified completely in time`)]
     return [...findings, describeReadError(error, { root, hasBucket: config.shared !== undefined }, report)]
   }
+}
+
+/** @throws MirrorError `CONFIGURATION` */
+export function openDoctorDirectory(
+  hostname: Hostname,
+  config: Config,
+  report: (problem: InHouseFileProblem) => void,
+): Promise<OpenedDirectory> {
+  return openInHouseDirectory(hostname, {
+    config,
+    report,
+    hasWorked: async () => true,
+    workspaces: new DiskTempWorkspaceFactory(tmpdir()),
+    limits: getModuleSizeLimits(config),
+  })
 }
 
 function checkOriginKeys({ originKeys }: OpenedDirectory, report: DoctorFindingFactory): DoctorFinding[] {

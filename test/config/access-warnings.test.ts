@@ -86,6 +86,7 @@ test.each([
       },
     },
   ],
+  ['a rule for some allowed items', { policies: { p: { ...TEAM, versions: { '*/*/a': '> 1', tofu: '> 1' } } } }],
   ['a rule for a program', { policy: { versions: { terraform: '< 1.6' } } }],
   ['no host at a mirror of one registry', { origins: 'registry.terraform.io', policy: { versions: { 'a/b': '> 1' } } }],
   ['a policy for anonymous callers only', { auth: { anonymous: 'TEAM', identities: identities({}) } }],
@@ -96,6 +97,16 @@ test.each([
   ],
 ])('there is no error or warning for %s', async (_, settings) => {
   await loadWithoutWarnings({ policies: { TEAM, ALL }, ...settings })
+})
+
+test.each([
+  'policy: { providers: { include: "*/hashicorp/*" }, versions: { "*/acme/*": "> 1" } }',
+  'policy: { modules: { include: "*/acme/*/*" }, versions: { "*/other/net/aws": ["> 1", "< 3"] } }',
+  'policies: { p: { modules: {}, versions: { "*/acme/net": "> 1" } } }',
+  'policies: { p: { providers: {}, versions: { "*/acme/net/aws": "> 1" } } }',
+])('a version rule for items that its policy does not allow is a warning: %s', async (settings) => {
+  const { accessWarnings } = await load(parse(`{ ${settings} }`))
+  expect(accessWarnings).toEqual([expect.stringMatching(/versions: \*\/\S+ matches nothing, .* is a module/)])
 })
 
 describe('a mistake is an error only if it can give more access', () => {
