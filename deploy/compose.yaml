@@ -3,7 +3,7 @@
 #   docker compose -f deploy/compose.yaml exec terramirror cat /data/trust/ca.pem > terramirror-ca.pem
 services:
   terramirror:
-    image: terramirror:2.0.0
+    image: terramirror:3.0.0
     build: ..
     restart: unless-stopped
     # Must exceed the 30 seconds that running downloads get to finish.

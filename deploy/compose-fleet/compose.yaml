@@ -5,7 +5,7 @@ x-bucket-credentials: &bucket-credentials
 
 services:
   terramirror:
-    image: terramirror:2.0.0
+    image: terramirror:3.0.0
     build: ../..
     # With --config, a missing file is an error, and the image's defaults do not apply.
     command: [serve, --config, config.yaml]

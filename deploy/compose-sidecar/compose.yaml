@@ -17,7 +17,7 @@ services:
       # Your Terraform code. It must not contain the directory with the token.
       - ./work:/work
   terramirror:
-    image: terramirror:2.0.0
+    image: terramirror:3.0.0
     # With --config, a missing file is an error, and the image's defaults do not apply.
     command: [serve, --config, config.yaml]
     # Must exceed the 30 seconds that running downloads get to finish.

@@ -17,4 +17,4 @@ configMapGenerator:
 images:
   - name: terramirror
     newName: registry.example/terramirror
-    newTag: 2.0.0
+    newTag: 3.0.0

@@ -6,4 +6,4 @@ resources:
 images:
   - name: terramirror
     newName: registry.example/terramirror
-    newTag: 2.0.0
+    newTag: 3.0.0
