@@ -12,4 +12,20 @@ export interface BreakingChange {
 }
 
 /** Each has a step in `docs/upgrade.md`. An entry that matches no difference fails its script. */
-export const BREAKING_CHANGES: readonly BreakingChange[] = []
+export const BREAKING_CHANGES: readonly BreakingChange[] = [
+  {
+    script: 'settings',
+    difference: /--config env0\.yaml --quiet: exit code 0 → 1$/,
+    reason: "A shared issuer's other customers cannot use the mirror.",
+  },
+  {
+    script: 'private-registry-allowPrivateAddresses',
+    difference: /\/acme\/private\/aws: exit code 0 → 1$|^origin: POST git acme\/private: requested → none$/,
+    reason: "A registry's publishers cannot make the mirror fetch private repositories, unless the operator allows it.",
+  },
+  {
+    script: 'publish-upload',
+    difference: /&version=1\.1\.0' .*: exit code 0 → 22$/,
+    reason: 'An uploaded working directory does not publish its secrets.',
+  },
+]
