@@ -58,6 +58,8 @@ export interface CallerPolicyFilter {
   allowsRepository(address: RepositoryAddress): boolean
   /** The policy violations of a repository. Unlike `allowsRepository`, it reports nothing. */
   evaluateRepository(address: RepositoryAddress): PolicyViolation[]
+  /** The same for a provider or module as a whole. */
+  evaluateAddress(item: ItemAddress): PolicyViolation[]
   /** The parts of a git host's pattern that the policies include. Ignores exclusions, and reports nothing. */
   narrowRepositories(host: string, pattern: string): string[]
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */

@@ -35,6 +35,20 @@ test.each([
   },
 )
 
+const BAN = { providers: { exclude: ['b.example/*/*'] }, modules: { exclude: ['b.example/*/*/*'] } }
+const ONLY_A = { providers: { include: ['a.example/*/*'] }, modules: { include: ['a.example/*/*/*'] } }
+
+test.each([
+  ['a ban for all callers', { policy: BAN }, ['a.example', 'b.example']],
+  ['a named policy', { policies: { own: BAN }, auth: { anonymous: 'own' } }, ['a.example']],
+  ['an include list', { policy: ONLY_A }, ['a.example']],
+])('a private registry that %s denies is listed only so that exec cannot bypass a ban', async (_, rules, listed) => {
+  const config = { mode: 'sealed', origins: { 'a.example': {}, 'b.example': {} }, ...rules }
+  await using mirror = await startMirror({ origin: NO_UPSTREAM_ORIGIN, config })
+  const { origins } = CallerAccessProfile.parse((await mirror.request('/v1/client')).json())
+  expect(origins.filter((origin) => origin.endsWith('.example'))).toEqual(listed)
+})
+
 const HOST = 'git.example.com'
 
 /** The patterns of each host in the profile of a caller who has the policy `own`. */
