@@ -35,7 +35,9 @@ async function checkHost(host: string, context: DoctorContext, signal: AbortSign
   const logins = listGitAuthHeaders(server, context.config.hosts[server]).length
   const address = await chooseRepository(host, context)
   const isMadeUp = address?.path.includes(MADE_UP_NAME)
-  const skipped = report.skipped('there is no repository to try: none is cached, and "include" has only patterns')
+  const skipped = report.skipped(
+    'there is no repository to try: none is cached, and "include" has only patterns; warm one, and run doctor again',
+  )
   if (address === undefined || (isMadeUp && logins === 0)) return skipped
   let denials = 0
   const list = (git: GitCommandRunner) =>

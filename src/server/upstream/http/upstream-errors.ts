@@ -150,7 +150,7 @@ function proxyFailure(error: unknown, status: number, url: URL): AttemptFailed |
   const why =
     status === 407
       ? "the proxy did not accept the mirror's credentials (407)"
-      : `the proxy refused the connection (${status})`
+      : `the proxy refused the connection (${status}); allow the host there, or add an internal host to upstream.noProxy`
   const failure = unreachableError(url, why, error)
   return status >= 500 ? new AttemptFailed(failure, 'connection') : failure
 }

@@ -143,6 +143,7 @@ test.each([
     const error = await catchMirrorError(client.fetchMetadata(metadataRequest(url)))
     expect(error.code).toBe(status === 0 ? 'UPSTREAM_TIMEOUT' : 'UPSTREAM_UNREACHABLE')
     if (status !== 0) expect(error.message).toContain('the proxy')
+    if (status === 403) expect(error.message).toContain('upstream.noProxy')
     expect(proxy.requests.length).toBe(attempts)
     log.error({ err: error }, 'failed')
     const everything = inspect(error, { depth: 20, showHidden: true }) + lines.join('')
