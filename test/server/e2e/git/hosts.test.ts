@@ -1,12 +1,16 @@
 import { userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { readDocsCodeBlocks } from '../../../docs/guide.ts'
 import { requestAdmin } from '../../../fixtures/admin-client.ts'
 import { commitOnNoBranch, FakeGitForge } from '../../../fixtures/git-forge.ts'
 import { moveReleaseTag, runAdminCommand } from '../../../fixtures/git-testbed.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { findSshd, TestSshServer } from '../../../fixtures/origin/ssh-host.ts'
+import { startForwardProxy } from '../../../fixtures/proxy-fixture.ts'
+import { resolveNamesTo } from '../../../fixtures/resolver.ts'
 import { TempSourceDirectory } from '../../../fixtures/temp-source-directory.ts'
 import { repetitions } from '../../../repetitions.ts'
 import { createTokenConfig, getTestToken } from '../../access/two-teams.ts'
@@ -78,6 +82,28 @@ describe.runIf(findGitHttpBackend())('git hosts', () => {
     const items = await listItems(mirror)
     expect(items).toHaveLength(1)
     expect(await run(mirror, 'explain', ...items, 'v1.0.0')).toContain('Clients get commit')
+  })
+
+  test('the private git host of docs/origins.md works, and bypasses the proxy of that page', async () => {
+    await using forge = await FakeGitForge.start('git.acme.example')
+    await (await forge.publish(['platform/network.git'])).commit({ 'main.tf': '# two' }, { annotated: 'v1.2.0' })
+    forge.requiredLogin = 'Bearer sesame'
+    const { address = '', caPem = '' } = forge.options().origin ?? {}
+    const port = Number(address.split(':')[1])
+    await using proxy = await startForwardProxy(port)
+    await using files = await TempSourceDirectory.create({ 'git-token': 'sesame\n', 'acme-ca.pem': caPem })
+    resolveNamesTo('127.0.0.1')
+    const read = (language: string, heading: string) =>
+      readDocsCodeBlocks('origins.md', language, heading)
+        .join('')
+        .replaceAll('git.acme.example', `git.acme.example:${port}`)
+        .replaceAll('proxy.acme.example:3128', `127.0.0.1:${proxy.port}`)
+        .replaceAll('./', `${files.path}/`)
+    const config = parse(read('yaml', 'A private git host') + read('yaml', 'Proxies'))
+    await using mirror = await startMirror(forge.options({}, config))
+    const [, ...args] = read('sh', 'A private git host').trim().replaceAll("'", '').split(' ')
+    expect(await run(mirror, ...args)).toMatch(/^warm done .* 1 fetched/m)
+    expect(proxy.requests).toEqual([])
   })
 
   test('warm follows aliases, and reports the sources that git would not send to the mirror', async () => {
