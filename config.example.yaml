@@ -128,7 +128,7 @@ upstream:
   retries: 3 # how many times a failed request is retried
   concurrency: 32 # connections to each host of an origin, counted separately for metadata and archives
   #proxy: http://user:password@proxy.example:3128 # or off; default: the variables HTTPS_PROXY, HTTP_PROXY and NO_PROXY
-  #noProxy: localhost,.acme.example,10.0.0.0/8 # hosts, domains and networks that bypass the proxy
+  #noProxy: localhost,.acme.example,10.0.0.0/8 # bypass the proxy; NO_PROXY is ignored if proxy is set here
   #caFile: ./corporate-ca.pem # trusted in addition to the public roots, for all origins (TLS-inspecting proxies)
   allowLegacyTls: false # true: also connect through firewalls that lack secure renegotiation (RFC 5746)
   #userAgent: Terramirror (platform-team@acme.example) # the User-Agent header sent to origins
@@ -237,7 +237,7 @@ verification:
   #payments: { providers: { include: ["*/hashicorp/*"] } } # denies by default; add modules: {} or git: {} if needed
   #all: { providers: {}, modules: {}, git: {}, programs: {} } # everything that the global policy allows
 
-# On by default. Turning it off admits access rules that can give more access than you meant: see docs/access.md.
+# Rejects access rules with a mistake that can give more access than you meant: see docs/access.md. false is unsafe.
 #strictAccess: true
 
 # How long a browser stays signed in to the catalog or the console.

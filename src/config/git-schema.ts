@@ -52,7 +52,7 @@ export function gitHostSchema() {
       }),
     caseSensitive: booleanSettingSchema()
       .prefault(false)
-      .describe('At this host, `acme/Net` and `acme/net` are different repositories.'),
+      .describe('Set this if the host treats `acme/Net` and `acme/net` as different repositories.'),
     commitsById: enumSettingSchema(['any', 'pullRequests']).exactOptional().meta({
       description:
         'Which commits outside branches and tags clients can fetch by ID. `pullRequests` allows only the heads of pull requests. Default: `any`, but `pullRequests` on github.com, which also serves commits from forks.',
@@ -62,7 +62,9 @@ export function gitHostSchema() {
       description: "Connect here instead of the host's own address. TLS still checks the host's name.",
       example: '10.1.2.3:8443',
     }),
-    allowPrivateAddresses: booleanSettingSchema().prefault(false).describe('This host may have a private address.'),
+    allowPrivateAddresses: booleanSettingSchema()
+      .prefault(false)
+      .describe('Allows a private address for this host, as in [this example](origins.md#a-private-git-host).'),
   })
 }
 

@@ -9,7 +9,7 @@ export function prefetchSectionSchema() {
       usedWithin: durationSettingSchema(60_000, 3650 * DAY_MS)
         .prefault('30d')
         .describe(
-          'Providers and modules are watched for this long after their last use, once a client has downloaded them.',
+          'A provider or module that a client has downloaded is checked for new versions until it has been unused for this long.',
         ),
       every: durationSettingSchema(100, 7 * DAY_MS)
         .prefault('1h')

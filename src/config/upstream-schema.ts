@@ -41,16 +41,17 @@ export function upstreamSectionSchema(path: FilePathSchema) {
       ),
     proxy: proxySettingSchema().exactOptional().meta({
       description:
-        'An http, https or socks5 proxy, or `off`. Default: the environment variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.',
+        'An http, https or socks5 proxy, or `off`. Default: the environment variable `HTTPS_PROXY`, or else `HTTP_PROXY`. List internal hosts in `noProxy`, as in [this example](origins.md#proxies-and-firewalls).',
       example: 'http://user:password@proxy.example:3128',
     }),
     noProxy: textSettingSchema().exactOptional().meta({
-      description: 'Hosts, domains and networks that bypass the proxy.',
+      description:
+        'Hosts, domains and networks that bypass the proxy, separated by commas. A network matches only URLs with an IP address. Default: `NO_PROXY`, but only if `upstream.proxy` is not set.',
       example: 'localhost,.acme.example,10.0.0.0/8',
     }),
     caFile: path.exactOptional().meta({
       description:
-        'CA certificates to trust in addition to the public roots, for all origins (TLS-inspecting proxies).',
+        'CA certificates to trust in addition to the public roots, for all origins. Use it for a proxy that inspects TLS.',
       example: './corporate-ca.pem',
     }),
     allowLegacyTls: booleanSettingSchema()

@@ -17,8 +17,8 @@ export const PAGE_SECTIONS: Readonly<Record<string, PageSection>> = {
   plain: { rows: /^\w+, lock file, (?!speedup)/ },
   init: {
     rows: /^(?!speedup|no lock file|bare Node|`exec -- true`)/,
-    reading: `The client spends most of its time unpacking, which any cache of unpacked providers avoids. It still hashes the provider, so all caches gain less
-on a CPU without SHA extensions. An empty runner has no cached providers, but its tools are installed.`,
+    reading: `The client spends most of its time unpacking. A cache of unpacked providers avoids that, but the client still hashes the provider. Every cache therefore saves a smaller
+share of the time on a CPU without SHA extensions. An empty runner has no cached providers, but its tools are installed.`,
   },
   roots: {
     rows: /^(?!speedup)/,
@@ -28,7 +28,7 @@ on a CPU without SHA extensions. An empty runner has no cached providers, but it
   documents: {
     rows: /^(?!.*CPU time)(?:`VERSION\.json`|registry)/,
     reading:
-      'These ratios compare throughput. `host` blocks, `exec` and sidecars use the registry protocol, where a client requests `download` once for each provider.',
+      'These ratios compare throughput, so more is better. `host` blocks, `exec` and sidecars use the registry protocol, where a client requests `download` once for each provider.',
   },
   routes: { rows: /^(?!.*compared)/ },
   token: { rows: /./ },
@@ -64,8 +64,10 @@ export function formatPerformancePage(run: string, measured: ReadonlyMap<string,
 
 ${run}
 
-The clients, the origin and the mirror share that machine, over loopback. One nginx is the origin. A second nginx is the peer, with the same files,
-certificate and TLS 1.3 as the mirror. Each figure is a median, with the range of the rounds in brackets. Each ratio is calculated within one round.
+The clients, the origin and the mirror share that machine, over loopback. One nginx is the origin. A second nginx, the **peer**, is what the mirror is compared with.
+The peer has the same files and certificate as the mirror, and also uses TLS 1.3.
+Each figure is a median, with the range of the rounds in brackets. Each ratio is calculated within one round.
+A **floor** is the least that a task can cost, such as the time that bare Node.js takes for the same download. Each section defines its floor.
 Times and ratios can differ by a factor of two on another machine, so run \`npm run bench\` on yours. The [comparison](comparison.md#side-by-side) has other mirrors.
 `
   const sizing = formatSizing(getSection('morning'), getSection('sidecar'))
