@@ -30,7 +30,7 @@ echo output; echo error >&2; exit 2
 const LAUNCHER = join(PROJECT_ROOT, 'packaging/files/terramirror')
 /** The first column of the documented table of the variables that `exec` changes. */
 const [, TABLE = ''] =
-  /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT_ROOT, 'docs/internals/exec.md'), 'utf8')) ?? []
+  /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT_ROOT, 'docs/exec.md'), 'utf8')) ?? []
 const LISTED = [...TABLE.matchAll(/^\| (`.*?) \|/gm)].flatMap(
   ([, cell = '']) => cell.match(/[A-Z_]{4,}|no_proxy/g) ?? [],
 )
