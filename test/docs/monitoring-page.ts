@@ -12,5 +12,5 @@ export function renderMonitoringPage(page: string): string {
     const named = labels.map((label) => `\`${label}\``).join(', ')
     return `| \`${name}\` | ${type} | ${named} | ${help} |\n`
   })
-  return `${before}${START}\n| metric | type | labels | |\n|---|---|---|---|\n${rows.join('')}\n${END}${after}`
+  return `${before}${START}\n| metric | type | labels | description |\n|---|---|---|---|\n${rows.join('')}\n${END}${after}`
 }

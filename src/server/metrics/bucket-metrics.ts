@@ -19,13 +19,13 @@ export class BucketMetrics {
     })
     this.#rejections = new Counter({
       name: 'terramirror_bucket_rejections_total',
-      help: 'Records and blobs in the shared bucket that failed verification.',
+      help: 'Metadata records and files in the shared bucket that failed verification.',
       labelNames: ['kind'],
       registers,
     })
     this.#failing = new Gauge({
       name: 'terramirror_bucket_failing',
-      help: 'Whether the latest reads, writes, listings or deletions in the shared bucket have failed: 1 or 0.',
+      help: '1 if the latest read, write, listing or deletion in the shared bucket failed; otherwise 0.',
       registers,
     })
     this.#lastError = new MeasuredGauge({

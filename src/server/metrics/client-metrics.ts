@@ -61,7 +61,7 @@ export class ServedRequestMetrics {
     })
     this.#originBytes = new Counter({
       name: 'terramirror_upstream_equivalent_bytes_total',
-      help: 'Bytes sent to clients that origins would have sent without the mirror. An uncompressed copy counts with the size of its original.',
+      help: 'Bytes that clients would have downloaded from origins without the mirror. An archive that is served uncompressed counts with its original size.',
       registers,
     })
     this.#savedBytes = new Counter({

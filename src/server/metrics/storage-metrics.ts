@@ -24,10 +24,10 @@ export interface DiskGaugeValues {
 const DISK_GAUGES: readonly (readonly [keyof DiskGaugeValues, string, string])[] = [
   ['used', 'terramirror_disk_used_bytes', 'Disk usage of all stored files; missing until it has been measured.'],
   ['reserved', 'terramirror_disk_reserved_bytes', 'Disk space reserved for running downloads.'],
-  ['limit', 'terramirror_disk_limit_bytes', 'The limit archives.maxSize; missing without one.'],
+  ['limit', 'terramirror_disk_limit_bytes', 'The value of archives.maxSize; missing if it is not set.'],
   ['free', 'terramirror_disk_free_bytes', 'Free space of the file system of the data directory.'],
   ['size', 'terramirror_disk_size_bytes', 'The size of the file system of the data directory.'],
-  ['minFree', 'terramirror_disk_min_free_bytes', 'The limit archives.minFree; missing without one.'],
+  ['minFree', 'terramirror_disk_min_free_bytes', 'The value of archives.minFree; missing if it is not set.'],
 ]
 
 /** Metrics of the disk: usage, eviction, and damaged files. */
@@ -78,7 +78,7 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     })
     this.#evictedItems = new Counter({
       name: 'terramirror_evicted_items_total',
-      help: 'Archives and modules that were evicted, by reason: "unused" (least recently used), "orphan" (files without a record).',
+      help: 'Archives and modules that were evicted, by reason: "unused" (least recently used), "orphan" (files of no cached item).',
       labelNames: ['reason'],
       registers,
     })
@@ -116,12 +116,12 @@ export class StorageMetrics implements CacheEvictionObserver, CacheVerificationO
     })
     this.#orphans = new MeasuredGauge({
       name: 'terramirror_scrub_orphan_blobs',
-      help: 'Stored files without a record, according to the last full verification.',
+      help: 'Stored files that belong to no cached item, according to the last full verification.',
       registers,
     })
     this.#dangling = new MeasuredGauge({
       name: 'terramirror_scrub_dangling_records',
-      help: 'Records that reference a missing file, according to the last full verification.',
+      help: 'Cache entries whose file is missing, according to the last full verification.',
       registers,
     })
     this.#cachedItems = new Gauge({

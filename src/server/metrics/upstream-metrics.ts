@@ -85,7 +85,7 @@ export class UpstreamMetrics implements UpstreamMetricsObserver {
     })
     this.#hostFailing = new Gauge({
       name: 'terramirror_download_host_failing',
-      help: 'Whether the latest downloads of archives, checksums or modules from a host have failed: 1 or 0. Missing before its first failure.',
+      help: '1 if the latest download of an archive, checksums or a module from a host failed; otherwise 0. Missing before its first failure.',
       labelNames: ['host'],
       registers,
     })

@@ -11,7 +11,7 @@ export class VerificationMetrics implements DownloadAndVerificationObserver {
     const registers = [registry]
     this.#results = new Counter({
       name: 'terramirror_verification_verdicts_total',
-      help: 'Verification results of provider packages. For an accepted package, the verdict is signed-checksums, unsigned-checksums or stated-checksum. For a rejected package, it is the error code.',
+      help: 'Verification results of provider packages: signed-checksums, unsigned-checksums (SHA256SUMS without a signing key), stated-checksum (no SHA256SUMS), or the error code of a rejected package.',
       labelNames: ['verdict'],
       registers,
     })
