@@ -132,6 +132,12 @@ describe('references in the documentation', () => {
     for (const page of listed) expect(contents, `docs/README.md lists ${page}`).toContain(`(${page})`)
   })
 
+  it('no page for users sends its reader to the internals', () => {
+    const forUsers = ['README.md', ...docs.filter((name) => !name.includes('/')).map((name) => `docs/${name}`)]
+    const linking = forUsers.filter((page) => readFileSync(join(ROOT, page), 'utf8').includes('internals/'))
+    expect(linking).toEqual(['docs/README.md'])
+  })
+
   it('design decisions are listed and numbered without gaps', () => {
     const decisions = readdirSync(join(ROOT, 'docs/internals/adr'))
       .filter((name) => name !== 'README.md')
