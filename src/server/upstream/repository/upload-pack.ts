@@ -2,7 +2,9 @@ import { MirrorError } from '../../../base/errors.ts'
 import { GitFailed } from '../git/git-command.ts'
 import { type GitProcess, startGitProcess } from '../git/git-process.ts'
 import type { UploadPackRequest } from '../git-repository-store.ts'
+import { restoreRefs } from './change-refs.ts'
 import { createOfflineGitEnvironment } from './local-git.ts'
+import { readRefsChangeTime } from './refs-date.ts'
 
 /** Git's error messages for a repository with damaged files. */
 const DAMAGE =
@@ -20,6 +22,7 @@ export async function runGitUploadPack(
   onDamage: () => Promise<boolean>,
 ): Promise<AsyncIterable<Uint8Array> | undefined> {
   const args = ['upload-pack', '--strict', '--stateless-rpc', '--timeout=60']
+  const refsChangedAt = await readRefsChangeTime(directory)
   await using opened = new AsyncDisposableStack()
   const git = opened.use(
     await startGitProcess([...args, ...(body === undefined ? ['--advertise-refs'] : []), directory], {
@@ -31,6 +34,12 @@ export async function runGitUploadPack(
   if (body !== undefined) git.write(body)
   git.end()
   const first = await git.output.next()
+  // On an SMB share, git finds no refs while they are being replaced. This waits for a replacement to end.
+  await restoreRefs(directory)
+  if (refsChangedAt !== (await readRefsChangeTime(directory))) {
+    await opened.disposeAsync()
+    return await runGitUploadPack(directory, { body, protocol, signal }, onDamage)
+  }
   if (first.done !== true && first.value.includes('ERR upload-pack: not our ref')) {
     // Git reports the same error for an object that it cannot read.
     if (DAMAGE.test((await git.exit).stderr)) await onDamage()

@@ -1,4 +1,4 @@
-import { cp, open, readdir, rm, writeFile } from 'node:fs/promises'
+import { cp, open, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { findGitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -164,6 +164,15 @@ describe.skipIf(findGitHttpBackend() === undefined)('a change of refs', () => {
       await subject.update()
       expect((await subject.listRefs()).text).toContain(`${commit} ${ref}`)
     }
+  })
+
+  test('never shows a client an empty repository while an SMB share lacks the list of refs', async () => {
+    await using subject = await openStore()
+    const commit = subject.move('refs/heads/topic')
+    await subject.update()
+    expect(await subject.store.has(ADDRESS)).toBe(true)
+    await rename(join(subject.copy, 'packed-refs'), join(subject.copy, 'packed-refs#spare'))
+    expect((await subject.listRefs()).text).toContain(`${commit} refs/heads/topic`)
   })
 
   test('loses no ref if an SMB share goes away in the middle', async () => {
