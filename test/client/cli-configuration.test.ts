@@ -1,7 +1,7 @@
-import { mkdtempDisposable, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtempDisposable, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
-import { expect, test, vi } from 'vitest'
+import { dirname, join } from 'node:path'
+import { expect, onTestFinished, test, vi } from 'vitest'
 import { redirectCliConfiguration } from '../../src/client/exec/cli-configuration.ts'
 import { readUserCliConfiguration } from '../../src/client/exec/user-cli-configuration.ts'
 import { withoutTerragruntPluginCache } from '../../src/client/prepare/provider-sources.ts'
@@ -36,6 +36,35 @@ test('relative paths of OCI credential files become absolute in the copied CLI c
   await writeFile(file, 'oci_default_credentials {\n  docker_style_config_files = ["auth.json", "/etc/auth.json"]\n}\n')
   const items = await readUserCliConfiguration('tofu', { TF_CLI_CONFIG_FILE: file }, vi.fn())
   expect(formatHcl1(items)).toContain(`["${directory.path}/auth.json", "/etc/auth.json"]`)
+})
+
+test.runIf(process.platform === 'linux').each([
+  { client: 'tofu', reports: 'OpenTofu v1.14.0-beta1', read: ['legacy', 'last', 'first', 'user'] },
+  { client: 'tofu', reports: 'OpenTofu v2.0.0', read: ['legacy', 'last', 'first', 'user'] },
+  { client: 'tofu', reports: 'OpenTofu v1.13.14', read: ['legacy'] },
+  { client: 'terraform', reports: 'Terraform v1.17.3', read: ['legacy'] },
+] as const)('the copied CLI configuration has the files that $reports reads', async ({ client, reports, read }) => {
+  await using home = await mkdtempDisposable(join(tmpdir(), 'cli-configuration-'))
+  const formatCredentials = (token: string) => `credentials "example.test" { token = "${token}" }\n`
+  const files = {
+    '.terraform.d/a.tfrc': formatCredentials('legacy'),
+    '.config/opentofu/a.tfrc': formatCredentials('user'),
+    'first/opentofu/a.tfrc': formatCredentials('first'),
+    'last/opentofu/a.tfrc': formatCredentials('last'),
+    [`bin/${client}`]: `#!/bin/sh\necho '${reports}'\n`,
+  }
+  for (const [name, text] of Object.entries(files)) {
+    await mkdir(dirname(join(home.path, name)), { recursive: true })
+    await writeFile(join(home.path, name), text, { mode: 0o755 })
+  }
+  vi.stubEnv('HOME', home.path)
+  onTestFinished(() => void vi.unstubAllEnvs())
+  const env = { PATH: join(home.path, 'bin'), XDG_CONFIG_DIRS: `${home.path}/first:${home.path}/last` }
+  const readTokens = async (...args: [NodeJS.ProcessEnv, string[]?]) =>
+    formatHcl1(await readUserCliConfiguration(client, args[0], vi.fn(), args[1])).match(/(?<=token"? = ")\w+/g)
+  expect(await readTokens(env)).toEqual(read)
+  expect(await readTokens({ ...env, PATH: home.path }, [join(env.PATH, client), 'init'])).toEqual(read)
+  expect(await readTokens({ ...env, TF_CLI_CONFIG_FILE: join(home.path, '.terraform.d/a.tfrc') })).toEqual(['legacy'])
 })
 
 test("only Terragrunt's automatic plugin cache is disabled, not one with a similar path", () => {

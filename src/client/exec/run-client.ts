@@ -46,7 +46,7 @@ export async function runTerraformThroughMirror(
   parts: RunInitParts,
 ): Promise<CommandExitStatus> {
   const { session, runner, warn } = parts
-  const user = await readUserCliConfiguration(client, parts.env, warn)
+  const user = await readUserCliConfiguration(client, parts.env, warn, argv)
   const configuration = await redirectCliConfiguration(user, { client, session, env: parts.env, warn })
   const file = join(session.directory, `${randomUUID()}.tfrc`)
   await withStorageErrors('write to', 'the temporary directory', () =>

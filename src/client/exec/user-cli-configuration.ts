@@ -12,18 +12,21 @@ import { HclFileError } from '../../terraform/hcl/hcl-file-error.ts'
 import type { TerraformOrTofu } from '../../terraform/protocol/client-configuration.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
 import { findHomeDirectory } from '../user-directories.ts'
+import { listTofuSystemDirectories, readsTofuSystemDirectories } from './tofu-system-configuration.ts'
 
 /**
  * Everything in the CLI configuration files that the client would read without `exec`, merged by the client's rules.
- * A file that the client would ignore is left out here too, with a call of `warn`.
+ * A file that the client would ignore is left out here too, with a call of `warn`. `argv` is the client's command,
+ * if that is known.
  */
 export async function readUserCliConfiguration(
   client: TerraformOrTofu,
   env: NodeJS.ProcessEnv,
   warn: (text: string) => void,
+  argv?: readonly string[],
 ): Promise<Hcl1Item[]> {
   const merged: Hcl1Item[] = []
-  for (const file of await listCliConfigFiles(client, env)) {
+  for (const file of await listCliConfigFiles(client, env, argv)) {
     try {
       const text = await readFile(file, 'utf8')
       parseCliConfig(text, client)
@@ -115,7 +118,11 @@ function findOverride(env: NodeJS.ProcessEnv): string | undefined {
 }
 
 /** The files that the client reads, in its order. */
-export async function listCliConfigFiles(client: TerraformOrTofu, env: NodeJS.ProcessEnv): Promise<string[]> {
+export async function listCliConfigFiles(
+  client: TerraformOrTofu,
+  env: NodeJS.ProcessEnv,
+  argv: readonly string[] = [client],
+): Promise<string[]> {
   const override = findOverride(env)
   if (override !== undefined) return [override]
   const { APPDATA = '', XDG_CONFIG_HOME } = process.env
@@ -131,8 +138,16 @@ export async function listCliConfigFiles(client: TerraformOrTofu, env: NodeJS.Pr
   ]
   const main = candidates.filter((file) => existsSync(file)).slice(0, 1)
   const directory = [findTerraformUserDirectory(), ...xdg].find((each) => existsSync(each))
-  if (directory === undefined) return main
+  const files = [...main, ...(directory === undefined ? [] : await listTfrcFiles(directory))]
+  if (client !== 'tofu') return files
+  const system = (await Promise.all(listTofuSystemDirectories(env).map(listTfrcFiles))).flat()
+  // The client is started only if its version decides.
+  const addsFiles = system.some((file) => !files.includes(file)) && (await readsTofuSystemDirectories(argv, env))
+  return addsFiles ? [...files.filter((file) => !system.includes(file)), ...new Set(system)] : files
+}
+
+async function listTfrcFiles(directory: string): Promise<string[]> {
   const names = await readdir(directory).catch(() => [])
-  const more = names.filter((name) => /\.tfrc(?:\.json)?$/.test(name)).sort()
-  return [...main, ...more.map((name) => join(directory, name))]
+  const matching = names.filter((name) => /\.tfrc(?:\.json)?$/.test(name)).sort()
+  return matching.map((name) => join(directory, name))
 }
