@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { getErrorMessage, isMirrorError } from '../base/errors.ts'
 import { fallbackIfFileMissing } from '../base/files/storage-error.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
+import type { CertificateAuthority } from '../base/tls/certificate-authority.ts'
 import { readCaNameConstraints } from '../base/tls/certificate-extensions.ts'
 import { readCertificates, readTlsFiles, type TlsFiles } from '../base/tls/certificate-files.ts'
 import {
@@ -11,11 +12,24 @@ import {
   listRequiredCertificateNames,
   normalizeCertificateName,
 } from '../base/tls/certificate-names.ts'
+import { getTrustDirectory } from '../base/tls/server-certificate-source.ts'
 import { CA_KEY_FILE, parseStoredCa } from '../base/tls/stored-ca.ts'
 import type { DoctorContext } from './doctor-context.ts'
 import { createDoctorFindingFactory, type DoctorFinding, type DoctorFindingFactory } from './finding.ts'
 import { diagnoseCertificateChain } from './go-certificate.ts'
 import { readGoRootCertificates } from './go-roots.ts'
+
+const NOT_THE_CA = "is not the certificate of the mirror's CA"
+
+interface GeneratedFiles {
+  readonly directory: string
+  /** The text of `ca.pem`. */
+  readonly pem: string
+  /** Undefined if the CA's key file cannot be used. */
+  readonly editions: readonly CertificateAuthority[] | undefined
+  /** The names that the certificate must have. */
+  readonly configured: readonly string[]
+}
 
 /** Checks that Terraform and OpenTofu would accept the configured or generated certificate. */
 export async function diagnoseConfiguredCertificate(context: DoctorContext): Promise<readonly DoctorFinding[]> {
@@ -78,7 +92,7 @@ async function checkGeneratedCertificate(
   context: DoctorContext,
   report: DoctorFindingFactory,
 ): Promise<DoctorFinding[]> {
-  const { config, baseUrl, now } = context
+  const { config, baseUrl } = context
   const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
   const extraNames = typeof tls === 'object' && 'names' in tls ? tls.names : []
@@ -93,21 +107,34 @@ async function checkGeneratedCertificate(
     ),
   )
   const pem = await readFile(join(directory, 'ca.pem'), 'utf8').catch(() => undefined)
-  findings.push(...(await checkCaKey(directory, pem, report)))
+  const { editions, finding: keyFinding } = await checkCaKey(directory, pem, report)
+  if (keyFinding !== undefined) findings.push(keyFinding)
+  if (pem === undefined)
+    return findings.length > 0
+      ? findings
+      : [report.ok(`it is created at the first start, for ${configured.join(', ')}`)]
+  const ofFiles = await checkGeneratedFiles({ directory, pem, editions, configured }, context, report)
+  // Each of these remedies needs a start, which fails with a damaged key.
+  const firstStep = keyFinding?.verdict === 'warning' ? `Repair ${CA_KEY_FILE} first. ` : ''
+  return [...findings, ...ofFiles.map((each) => (each.remedy ? { ...each, remedy: firstStep + each.remedy } : each))]
+}
+
+async function checkGeneratedFiles(
+  { directory, pem, editions, configured }: GeneratedFiles,
+  { config, now }: DoctorContext,
+  report: DoctorFindingFactory,
+): Promise<DoctorFinding[]> {
+  const remedy = 'Restart the mirror: it writes this file again.'
   const chain = await readCertificates(join(directory, 'server.pem'))
   const [server] = chain
-  if (pem === undefined) {
-    return [
-      ...findings,
-      ...(findings.length > 0 ? [] : [report.ok(`it is created at the first start, for ${configured.join(', ')}`)]),
-    ]
-  }
   const ca = parseCertificates(pem)[0]
   if (ca === undefined || server === undefined) {
     const file = join(directory, ca === undefined ? 'ca.pem' : 'server.pem')
-    const remedy = `If ${CA_KEY_FILE} is intact, restart the mirror: it writes this file again.`
-    return [...findings, report.problem(`${file} is missing or not a certificate`, remedy)]
+    return [report.problem(`${file} is missing or not a certificate`, remedy)]
   }
+  const isAltered = editions?.every(({ certificate }) => !certificate.raw.equals(ca.raw))
+  if (isAltered) return [report.problem(`${join(directory, 'ca.pem')} ${NOT_THE_CA}`, remedy)]
+  const copy = await checkCopyForClients(join(getTrustDirectory(config), 'ca.pem'), ca, report)
   const change = await checkCaPermitsNames(ca, configured, report)
   // Names that were added later are in other certificates, which each start issues.
   const permitted = await readCaNameConstraints(chain.find((each) => server.checkIssued(each)) ?? ca)
@@ -120,7 +147,7 @@ async function checkGeneratedCertificate(
     timeRemedy:
       'Correct the clock if it is wrong. Then restart the mirror: it creates certificates that are valid now.',
   }
-  return [...findings, ...change, ...(await diagnoseCertificateChain(chain, requirements, report))]
+  return [...copy, ...change, ...(await diagnoseCertificateChain(chain, requirements, report))]
 }
 
 /** Warns if the next start cannot use the CA's key. Only the mirror's user can read that file. */
@@ -128,16 +155,27 @@ async function checkCaKey(
   directory: string,
   copyPem: string | undefined,
   report: DoctorFindingFactory,
-): Promise<DoctorFinding[]> {
+): Promise<{ editions?: CertificateAuthority[]; finding?: DoctorFinding }> {
   const file = join(directory, CA_KEY_FILE)
   try {
     const keyPem = await fallbackIfFileMissing(readFile(file, 'utf8'), undefined)
-    await parseStoredCa(file, { keyPem, copyPem })
-    return []
+    return { editions: await parseStoredCa(file, { keyPem, copyPem }) }
   } catch (error) {
-    if (!isMirrorError(error)) return [report.skipped(`could not check the CA's key: ${getErrorMessage(error)}`)]
-    return [report.warning(error.message, 'Until then, the mirror cannot start, so do not restart it.')]
+    if (!isMirrorError(error))
+      return { finding: report.skipped(`could not check the CA's key: ${getErrorMessage(error)}`) }
+    return { finding: report.warning(error.message, 'Until then, the mirror cannot start, so do not restart it.') }
   }
+}
+
+/** The mirror works without this copy, and a start does not replace a file that may belong to another program. */
+async function checkCopyForClients(
+  file: string,
+  ca: X509Certificate,
+  report: DoctorFindingFactory,
+): Promise<DoctorFinding[]> {
+  const pem = await readFile(file, 'utf8').catch(() => undefined)
+  if (pem === undefined || parseCertificates(pem).some(({ raw }) => raw.equals(ca.raw))) return []
+  return [report.warning(`${file} ${NOT_THE_CA}`, 'Move it away, and restart the mirror: it writes this file again.')]
 }
 
 /** If the CA may not sign for a name, the next start reissues the CA certificate. */

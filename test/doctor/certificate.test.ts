@@ -1,3 +1,5 @@
+import { X509Certificate } from 'node:crypto'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { silentLog } from '../../src/base/log.ts'
 import { openServerCertificateSource } from '../../src/base/tls/server-certificate-source.ts'
@@ -206,8 +208,8 @@ describe("doctor's check of the generated certificate", () => {
   })
 
   test.each([
-    ['server.pem', /server\.pem is missing or not a certificate.*restart the mirror/, true],
-    ['ca.pem', /ca\.pem is missing or not a certificate.*restart the mirror/, true],
+    ['server.pem', /server\.pem is missing or not a certificate.*Restart the mirror/, true],
+    ['ca.pem', /ca\.pem is missing or not a certificate.*Restart the mirror/, true],
     ['ca-key.pem', /ca-key\.pem: the private certificate authority cannot be used.*do not restart it/, false],
   ])('advises a restart for a damaged %s only if a start repairs it', async (file, finding, isRepaired) => {
     await using fixture = await createDoctorFixture(origin, sealed)
@@ -223,6 +225,45 @@ describe("doctor's check of the generated certificate", () => {
     expect(damaged.linesStartingWith(isRepaired ? 'problem certificate' : 'warning certificate')).toMatch(finding)
     expect(await start()).toBe(isRepaired)
     expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toBe('')
+  })
+
+  /** Changes one bit of the signature, so that the certificate still parses. */
+  function alter(pem: string): string {
+    const { raw } = new X509Certificate(pem)
+    return `${new X509Certificate(raw.map((byte, index) => (index === raw.length - 1 ? byte ^ 1 : byte)))}`
+  }
+
+  async function startOnce(directory: string): Promise<void> {
+    const [dataDir, stateDir] = [join(directory, 'data'), join(directory, 'data/state')]
+    const place = { dataDir, stateDir, listenHost: '127.0.0.1', log: silentLog() }
+    await using _ = await openServerCertificateSource({ ...place, tls: 'auto' })
+  }
+
+  test.each([
+    { file: 'state/tls/ca.pem', damage: 'altered', change: alter },
+    { file: 'state/tls/ca.pem', damage: 'from another CA', change: () => ca.pem },
+    { file: 'trust/ca.pem', damage: 'altered', change: alter },
+    { file: 'trust/ca.pem', damage: 'no certificate', change: () => 'damaged' },
+  ])('names $file if it is $damage, with a remedy that works', async ({ file, change }) => {
+    await using fixture = await createDoctorFixture(origin, sealed)
+    const path = join(fixture.directory, 'data', file)
+    await startOnce(fixture.directory)
+    await fixture.write(`data/${file}`, change(await readFile(path, 'utf8')), 0o644)
+    const findings = (await fixture.runDoctor()).warningsAndProblems.filter((line) => line.includes(' certificate:'))
+    expect(findings).toEqual([expect.stringContaining(`${path} is not the certificate of the mirror's CA`)])
+    if (findings[0]?.includes('Move it away')) await rm(path)
+    await startOnce(fixture.directory)
+    expect((await fixture.runDoctor()).linesStartingWith('ok certificate')).toContain('clients accept')
+  })
+
+  test("advises no restart before the CA's key is repaired", async () => {
+    await using fixture = await createDoctorFixture(origin, sealed)
+    await startOnce(fixture.directory)
+    await fixture.write('data/state/tls/ca-key.pem', 'damaged')
+    await rm(join(fixture.directory, 'data/state/tls/server.pem'))
+    expect((await fixture.runDoctor()).linesStartingWith('problem certificate')).toMatch(
+      /server\.pem is missing.*Repair ca-key\.pem first\. Restart/,
+    )
   })
 
   test('warns of a damaged CA key even if ca.pem is missing', async () => {
