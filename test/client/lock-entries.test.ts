@@ -1,4 +1,5 @@
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { mkdtemp, readFile, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, expect, test } from 'vitest'
@@ -10,6 +11,7 @@ import {
   readLockFileSnapshot,
   writePendingLockEntries,
 } from '../../src/client/prepare/lock-entries.ts'
+import { rewriteLockFile } from '../../src/client/rewrite-lock-file.ts'
 import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/versions/version.ts'
@@ -86,4 +88,14 @@ test('lock leaves a file that is edited while the mirror computes its hashes', a
     errors: [expect.stringContaining('was changed in the meantime')],
   })
   expect(await readFile(path, 'utf8')).toBe(COMMENTED)
+})
+
+test('a rewrite of a lock file removes what a killed one left, but not the file of a running one', async () => {
+  const path = join(directory, 'rewritten')
+  const getPartialPath = () => join(directory, `.terramirror-${crypto.randomUUID()}.partial`)
+  const [killed, running] = [getPartialPath(), getPartialPath()]
+  for (const file of [path, killed, running]) await writeFile(file, '')
+  await utimes(killed, 0, 0)
+  await rewriteLockFile(path, COMMENTED)
+  expect([await readFile(path, 'utf8'), existsSync(killed), existsSync(running)]).toEqual([COMMENTED, false, true])
 })

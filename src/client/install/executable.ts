@@ -6,7 +6,7 @@ import { ZipReader } from '../../base/files/zip.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import { executableName } from '../../terraform/protocol/programs.ts'
-import { writeFileConcurrencySafe } from './shared-file.ts'
+import { writeFileConcurrencySafe } from '../shared-file.ts'
 import type { SignedProgramArchive } from './signed-release.ts'
 
 /**

@@ -8,8 +8,8 @@ import { fallbackIfFileMissing, getErrnoCodeOrUnknown, withStorageErrors } from 
 import { printNotice } from '../../command-line/terminal/output.ts'
 import { withTransferProgress } from '../../command-line/transfer-progress.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
+import { writeFileConcurrencySafe } from '../shared-file.ts'
 import { findClientCacheDirectory, findClientCacheSizeLimit, findHomeDirectory } from '../user-directories.ts'
-import { writeFileConcurrencySafe } from './shared-file.ts'
 import type { SignedProgramArchive } from './signed-release.ts'
 
 const ARCHIVE_NAME = /^[\da-f]{64}$/

@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import { readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { writeAtomically } from '../../base/files/replace-file.ts'
-import { isRandomUuid } from '../../base/random-uuid.ts'
+import { writeAtomically } from '../base/files/replace-file.ts'
+import { isRandomUuid } from '../base/random-uuid.ts'
 
 const PARTIAL = /^\.terramirror-(.+)\.partial$/
 /** Longer than a download may be idle. */
@@ -15,7 +15,7 @@ const ABANDONED_MS = 3_600_000
  */
 export async function writeFileConcurrencySafe(
   path: string,
-  content: AsyncIterable<Uint8Array>,
+  content: string | AsyncIterable<Uint8Array>,
   mode: number,
 ): Promise<void> {
   const directory = dirname(path)
