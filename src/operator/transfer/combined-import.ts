@@ -4,6 +4,8 @@ import type { ExportDependencyGap, ImportResult } from '../../admin-api/transfer
 import { WantedList } from '../../admin-api/wanted.ts'
 import type { AdminClient } from '../api/client.ts'
 
+const UNCONFIRMED = 'found before the last file; a later file may have closed this gap, which cannot be checked'
+
 /**
  * What is true after all files of one command: a later file can bring what an earlier one lacked, or evict its items.
  * `skipped` has the packages that were not sent.
@@ -38,10 +40,14 @@ function combineEvictions(results: readonly ImportResult[]): ImportResult['evict
   return names.size === 0 ? undefined : { items: [...names], limit }
 }
 
-/** Omits the gaps of an earlier file that a later file has filled. */
+/** Omits the gaps of an earlier file that a later file has filled. Only the wanted list can show that. */
 async function findOpenGaps(client: AdminClient, results: readonly ImportResult[]): Promise<ExportDependencyGap[]> {
   const gaps = [...new Map(results.flatMap(({ gaps = [] }) => gaps).map((gap) => [gap.reason, gap])).values()]
   if (results.length === 1 || gaps.length === 0) return gaps
   const { items } = await client.request({ path: ['wanted'], schema: WantedList })
-  return gaps.filter(({ wanted }) => wanted === undefined || items.some(({ line }) => line === wanted))
+  const ofLastFile = new Set(results.at(-1)?.gaps?.map(({ reason }) => reason))
+  return gaps.flatMap((gap) => {
+    if (gap.wanted !== undefined) return items.some(({ line }) => line === gap.wanted) ? gap : []
+    return ofLastFile.has(gap.reason) ? gap : { reason: `${gap.reason} (${UNCONFIRMED})` }
+  })
 }
