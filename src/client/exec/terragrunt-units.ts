@@ -23,6 +23,8 @@ export interface TerragruntUnit {
   readonly directory: string
   /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
   readonly calls: readonly (Pick<RemoteModuleCall, 'source' | 'version'> & { readonly location: string })[]
+  /** The local directories that it uses, such as that of its source. */
+  readonly localDirectories: readonly string[]
   /** `InitRequirements.unitClients` of each unit that has a `tfr:///` source, or else of all units. */
   readonly clientsByUnit: readonly (readonly TerraformOrTofu[])[]
   /** It has a `tfr:///` source. */
@@ -71,6 +73,7 @@ export async function readTerragruntUnits(
       hosts: scan.requirements.problems.flatMap(({ directHost }) => directHost ?? []),
       readsDefaultRegistry,
       directory: join(directory, path),
+      localDirectories: Array.from(scan.requirements.called, (called) => join(directory, called)),
       calls: runs.flatMap((run) => listCalls(run, directory)),
       hasModuleFiles: entries.some(({ name }) => getTerraformFileKind(name) === 'module'),
     })

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
-import { join, relative, resolve, sep } from 'node:path'
+import { relative, resolve, sep } from 'node:path'
 import { tryOrUndefined } from '../../base/errors.ts'
 import { scanWithinBudget } from '../../terraform/hcl/budgeted-scan.ts'
 import {
@@ -39,6 +39,7 @@ import { type InstalledProvider, listInstalledProviders } from './installed-prov
 import { findUnrecordedModuleDirectory } from './module-directory.ts'
 import { CURRENT_PLATFORM } from './prepare-provider.ts'
 import { ProviderInstallationSources } from './provider-sources.ts'
+import { createOriginalFileLocator } from './terragrunt-originals.ts'
 
 const READ_LIMIT_MS = 2_000
 const MAX_LOCATIONS = 3
@@ -93,9 +94,10 @@ export async function readFailedInitRequirements(
     init.installsProviders ? listProviders(scan.requirements) : [],
     (needed) => (needed.hashes?.length || !present.some((each) => fulfills(each, needed)) ? 'providers' : 'settled'),
   )
+  const locateOriginal = await createOriginalFileLocator(directory, env)
   const locate = (requirement: ExecFailedInitRequirement): ExecFailedInitRequirement => ({
     ...requirement,
-    places: requirement.places?.map((place) => join(directory, place)) ?? [],
+    places: requirement.places?.map(locateOriginal) ?? [],
   })
   const required = scan.requirements.providers.map(({ source }) => formatProviderAddress(source))
   // A client ignores what the other client has locked.
