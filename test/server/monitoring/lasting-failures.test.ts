@@ -174,6 +174,24 @@ const FAILURES: readonly [name: string, alert: keyof typeof TITLES, provoke: () 
     },
   ],
   [
+    "a firewall's plain 403 for signatures",
+    'TerramirrorDownloadHostFailing',
+    async () => {
+      const mirror = await start()
+      const block = origin.fault({ kind: 'signature' }, { status: 403 })
+      return {
+        mirror,
+        async repeat() {
+          for (const _ of [1, 2]) expect(await download(mirror, await publish())).toBe(502)
+        },
+        async repair() {
+          block.clear()
+          expect(await download(mirror, await publish())).toBe(200)
+        },
+      }
+    },
+  ],
+  [
     'a failing bucket',
     'TerramirrorBucketFailing',
     async () => {
