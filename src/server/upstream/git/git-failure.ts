@@ -116,12 +116,12 @@ const RATE_LIMIT = /error: 429|http 429|too many requests|rate limit|temporarily
 
 /** The HTTP status if git failed because the host limits our requests. */
 export function findGitRateLimitStatus(error: unknown): number | undefined {
-  return error instanceof GitFailed && RATE_LIMIT.test(withoutNames(error.stderr)) ? 429 : undefined
+  return error instanceof GitFailed && RATE_LIMIT.test(getDiagnosis(error)) ? 429 : undefined
 }
 
 /** Whether git failed with GitHub's message for anonymous clients. */
 export function isAnonymousLimitMessage(error: unknown): boolean {
-  return error instanceof GitFailed && /temporarily limiting/i.test(withoutNames(error.stderr))
+  return error instanceof GitFailed && /temporarily limiting/i.test(getDiagnosis(error))
 }
 
 /** The host that returned 401 while git had no login for it. After a redirect, it is not the requested one. */

@@ -2,6 +2,7 @@ import { expect, test } from 'vitest'
 import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
 import {
   findGitRateLimitStatus,
+  isAnonymousLimitMessage,
   isGitAccessDenied,
   isGitNotFoundError,
   isGitUnauthorized,
@@ -72,6 +73,9 @@ test.each([
   'backend certificate expired',
   'write /tmp/pack: no space left on device',
   'backend error: 401',
+  'backend error: 429',
+  'the rate limit service is down',
+  'we are temporarily limiting maintenance',
   "Backend not found. We're working on it.",
   'Please wait\rnot found',
   'Please wait\u2028access denied',
@@ -83,6 +87,7 @@ test.each([
     const error = translateGitError(failure, new URL('https://git.test/a/b'), undefined)
     expect(error).toMatchObject({ code: 'UPSTREAM_STATUS', fields: { upstreamStatus: 503 } })
     expect(isRepositoryDenied(error)).toBe(false)
+    expect([findGitRateLimitStatus(failure), isAnonymousLimitMessage(failure)]).toEqual([undefined, false])
     for (const isLasting of [isGitAccessDenied, isGitUnauthorized, isGitNotFoundError])
       expect(isLasting(failure), isLasting.name).toBe(false)
   }
