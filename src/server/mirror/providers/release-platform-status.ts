@@ -29,6 +29,12 @@ export function hasPlatform({ release, inferred }: ReleaseWithPlatformStatus, pl
   return release.platforms[name] !== undefined || inferred.has(name)
 }
 
+/** True if a platform was requested, and is neither recorded nor inferred. */
+export function hasLeftOutPlatform(known: ReleaseWithPlatformStatus | undefined): boolean {
+  if (known === undefined) return false
+  return [...known.problems.keys()].some((name) => !known.inferred.has(name))
+}
+
 /** Combines a record with the unresolved platforms of `before`, except those that are now recorded. */
 export function toReleaseWithPlatformStatus(
   release: ProviderReleaseRecord,

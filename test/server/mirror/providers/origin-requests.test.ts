@@ -106,6 +106,26 @@ test.each([
   expect(Object.keys(await archives()).sort()).toEqual(platforms.filter((name) => name !== MAC))
 })
 
+test.each([
+  ['is missing', 404],
+  ['contradicts SHA256SUMS', 502],
+])('no later check lists a platform whose download metadata %s, until that ends', async (_, status) => {
+  await cached({
+    ...SAME_BYTES,
+    document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given),
+  })
+  if (status === 404) origin.fault({ kind: 'download', platform: MAC }, { status })
+  expect((await requestDownloadMetadata(mirror, provider, version, MAC)).status).toBe(status)
+  for (const _ of [1, 2]) {
+    clock.advance(6 * MINUTE)
+    expect(await archives()).not.toHaveProperty(MAC)
+  }
+  origin.reset()
+  await publish(SAME_BYTES)
+  clock.advance(6 * MINUTE)
+  expect((await requestDownloadMetadata(mirror, provider, version, MAC)).status).toBe(200)
+})
+
 test('a platform whose metadata contradicts SHA256SUMS is not served, even if other platforms are slow', async () => {
   await cached({ document: (given, name) => (name === MAC ? { ...given, shasum: 'a'.repeat(64) } : given) })
   origin.fault({ kind: 'download', platform: 'linux_386' }, { delayMs: 2_000 })
