@@ -1,3 +1,5 @@
+const MAX_LINK_NAME_BYTES = 100
+
 /** Whom an OIDC token was issued to, by its verified claims. */
 export type OidcTokenHolder = {
   /** `sub`, which is unique at its issuer. */
@@ -11,4 +13,9 @@ export type OidcTokenHolder = {
 /** The name by which operators know the holder of a token. */
 export function getOidcTokenHolderName({ project, user, subject }: Partial<OidcTokenHolder>): string {
   return project ?? user ?? subject ?? ''
+}
+
+/** A signed link leaves out a long name, so that its file name fits in a file system. */
+export function canLinkNameHolder(name: string): boolean {
+  return Buffer.byteLength(name) <= MAX_LINK_NAME_BYTES
 }

@@ -1,6 +1,6 @@
 import { createCipheriv, createDecipheriv, createHmac } from 'node:crypto'
 import { tryOrUndefined } from '../../base/errors.ts'
-import type { OidcTokenHolder } from '../../base/token-holder.ts'
+import { canLinkNameHolder, type OidcTokenHolder } from '../../base/token-holder.ts'
 
 /*
  * All holders of an OIDC identity share its links, so the file name says whose download this is. That grants nothing.
@@ -8,8 +8,6 @@ import type { OidcTokenHolder } from '../../base/token-holder.ts'
  */
 
 const PREFIX = /^for-([\w-]+)\./
-/** A longer name is left out, so that the file name fits in a file system. */
-const MAX_NAME_BYTES = 100
 /** RFC 5649 authenticates, and gives the same result each time, so that responses can be cached. */
 const CIPHER = 'id-aes256-wrap-pad'
 const STANDARD_IV = Buffer.from('a65959a6', 'hex')
@@ -18,7 +16,7 @@ const STANDARD_IV = Buffer.from('a65959a6', 'hex')
 export function formatLinkHolderPrefix(key: string, link: string, holder: OidcTokenHolder): string | undefined {
   const claim = (['project', 'user'] as const).find((each) => holder[each] !== undefined) ?? 'subject'
   const name = holder[claim] ?? ''
-  if (Buffer.byteLength(name) > MAX_NAME_BYTES) return undefined
+  if (!canLinkNameHolder(name)) return undefined
   const cipher = createCipheriv(CIPHER, deriveKey(key, link), STANDARD_IV)
   return `for-${cipher.update(`${claim} ${name}`).toString('base64url')}.`
 }

@@ -4,7 +4,7 @@ import {
   isNotFoundAtOriginError,
   type MirrorError,
 } from '../../../base/errors.ts'
-import { getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
+import { canLinkNameHolder, getOidcTokenHolderName, type OidcTokenHolder } from '../../../base/token-holder.ts'
 import { DIAGNOSTIC_REQUEST_HEADER } from '../../../terraform/protocol/diagnostic-request.ts'
 import { summarizeJwtError } from '../../../terraform/protocol/login.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/not-found-errors.ts'
@@ -35,17 +35,22 @@ export function createRequestHistorySink(activity: ActivityRecorder): RequestHis
   })
   const recordServed = (
     kind: ServedRequestKind,
-    request: ReturnType<typeof toActivityRequest>,
-    { hidden, isRelayed = false }: { hidden?: string | undefined; isRelayed?: boolean },
-  ) => (kind === 'listed' ? activity.listed(request, hidden) : activity[kind](request, { isRelayed }))
+    client: string | undefined,
+    { fields, hidden, isRelayed = false }: { fields: Fields; hidden?: string | undefined; isRelayed?: boolean },
+  ) => {
+    const request = toActivityRequest(fields, client)
+    if (kind === 'listed') activity.listed(request, hidden)
+    else if (kind === 'chose') activity.chose(request, { isMetadataOnly: wouldDownloadNameCaller(fields) })
+    else activity.downloaded(request, { isRelayed })
+  }
   return {
     ended(logContext, finished) {
       const { error, fields, client, id: requestId } = logContext
       const { method, headers } = finished.incoming
       const isServed = wasServed(logContext, finished)
       const kind = method === 'HEAD' ? undefined : classify(logContext)
-      const details = { hidden: logContext.hidden, isRelayed: isTerramirrorUserAgent(headers['user-agent']) }
-      if (isServed && kind !== undefined) recordServed(kind, toActivityRequest(fields, client), details)
+      const details = { fields, hidden: logContext.hidden, isRelayed: isTerramirrorUserAgent(headers['user-agent']) }
+      if (isServed && kind !== undefined) recordServed(kind, client, details)
       if (!isServed && isNeededToInstall(logContext) && method !== 'HEAD' && headers.range !== USE_REPORT_RANGE)
         activity.downloadFailed(toActivityRequest(fields, client), performance.now() - logContext.startedAt)
       // If the response was served, the error only explains why it was stale.
@@ -59,7 +64,7 @@ export function createRequestHistorySink(activity: ActivityRecorder): RequestHis
     },
     repeated(response) {
       const kind = activity.recordsCallers && response.outcome !== 'negative' ? classify(response) : undefined
-      return kind && ((client) => recordServed(kind, toActivityRequest(response.fields, client), response))
+      return kind && ((client) => recordServed(kind, client, response))
     },
   }
 }
@@ -72,6 +77,13 @@ function classify(request: RoutedRequest): ServedRequestKind | undefined {
   if (route.endsWith(FILE) && !route.includes('/checksums/')) return 'downloaded'
   // A link may be unable to name the holder of an OIDC token, so any request for a version's metadata counts.
   return fields.subject !== undefined || CHOSEN_VERSION.test(route) ? 'chose' : undefined
+}
+
+/** Clients send no token for a download, so only a signed link can name a holder. Anonymous callers get no links. */
+function wouldDownloadNameCaller(fields: Fields): boolean {
+  const holder = getOidcTokenHolderName(fields)
+  if (holder === '') return true
+  return fields.caller !== undefined && canLinkNameHolder(holder)
 }
 
 /** True for an archive, the checksums that a client verifies it with, and the objects of a repository. */

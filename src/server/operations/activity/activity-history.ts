@@ -45,7 +45,10 @@ const FetchSummary = CallerItemUsageSummary.extend({
    * See `unconfirmed-fetches.ts`.
    */
   unconfirmed: z.object({ since: Time, previousAt: Time.optional() }).optional(),
-  /** Set until the caller downloads the item. Unlike `unconfirmed`, it does not settle with time. */
+  /**
+   * True until the caller downloads the item, and false if a download would not name the caller. Unlike `unconfirmed`,
+   * it does not settle with time.
+   */
   isMetadataOnly: z.boolean().optional(),
   /** The last download by `exec` or another mirror. Their clients may list the versions after that download. */
   relayedAt: Time.optional(),
@@ -114,7 +117,7 @@ export function upgradeStoredActivity(stored: z.infer<typeof storedActivitySchem
 /** An entry without any confirmed fetch has had no download. Older releases did not store more than that. */
 function inferMetadataOnly(fetch: FetchSummary): FetchSummary {
   const isNeverConfirmed = fetch.unconfirmed !== undefined && fetch.unconfirmed.previousAt === undefined
-  return isNeverConfirmed ? { ...fetch, isMetadataOnly: true } : fetch
+  return isNeverConfirmed ? { ...fetch, isMetadataOnly: fetch.isMetadataOnly ?? true } : fetch
 }
 
 /** Removes everything that identifies a caller. */

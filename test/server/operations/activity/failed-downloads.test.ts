@@ -174,6 +174,19 @@ test('a link names only the holder that it was issued to, hides that name from p
   await expect.poll(() => listUsers(provider)).toEqual(['acme/one', longName, 'ci'])
 })
 
+test('a project is never "metadata only" if its downloads cannot name it: with a long name, or as anonymous', async () => {
+  await using lenient = await startMirror({ origin, config: { ...authAt(origin), strictAccess: false } })
+  const provider = await publishProvider()
+  const unnamed = [`acme/${'x'.repeat(150)}`, 'other/shop']
+  for (const project of unnamed)
+    expect(await download(await findLink(lenient, provider, job(project)), lenient)).toBe(true)
+  await findLink(lenient, provider, job('acme/has-copy'))
+  await expect.poll(() => listUsers(provider, lenient)).toEqual(expect.arrayContaining([...unnamed, 'acme/has-copy']))
+  await lenient.restart()
+  const items: UsageHistoryEntry[] = (await requestAdmin(lenient, `/usage?address=${provider}`)).json.items
+  expect(items.filter(({ isMetadataOnly }) => isMetadataOnly).map(({ project }) => project)).toEqual(['acme/has-copy'])
+})
+
 test("a module's version list is recorded when it comes from the response cache", async () => {
   publishModuleFiles(origin, 'acme/listed/aws', '1.0.0', { 'main.tf': '# listed' })
   const findListed = async () =>
