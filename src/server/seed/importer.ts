@@ -167,7 +167,12 @@ export class SeedImporter {
     }
     const paths = (await this.#listFiles(isPoll).catch(report(this.#path))) ?? []
     const chain = new SeedChain(signal)
-    const request = { record, mayBeIncomplete: record.hasSucceeded && this.#isWatched, signal }
+    const request: SeedFileRequest = {
+      record,
+      openGaps: new Map(),
+      mayBeIncomplete: record.hasSucceeded && this.#isWatched,
+      signal,
+    }
     const results: SeedFileResult[] = []
     for (const path of paths) {
       const result = await this.#importIfDue(path, request, { chain, isPoll }).catch(report(path))
@@ -188,6 +193,7 @@ export class SeedImporter {
       }
       await dropItemsOfRemovedFiles(this.#parts, record, importAgain, signal).catch(report(this.#path))
     }
+    for (const { file, reason } of request.openGaps.values()) log.warn({ file }, `gap: ${reason}`)
     this.#omitted = chain.listOpenGaps()
     await this.#updateFindings(record, signal)
     problems.push(...suggestSettings(this.#parts.config, results))

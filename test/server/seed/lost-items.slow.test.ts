@@ -88,6 +88,16 @@ describe.each([
     expect(await observe(mirror)).toEqual(COMPLETE)
   })
 
+  test('logs a gap only for an omitted item that no later file has', async () => {
+    const sidecar = await createSidecar({ '1.tar': encode(third), '2.tar': encode(first) }, { seedInPlace })
+    await using mirror = await sidecar.start()
+    expect(mirror.logText.match(/(?<=gap: the export omits \S+?\/)acme[^,]+/g)?.sort()).toEqual([
+      `${NET} 1.1.0`,
+      `${WIDGET} 1.0.0 ${MAC}`,
+      `${WIDGET} 1.1.0 ${LINUX}`,
+    ])
+  })
+
   test('counts lost items in a metric, and doctor names them until they are banned', async () => {
     const sidecar = await createSidecar({ '1.tar': encode(first), '3.tar': encode(third) }, { seedInPlace })
     await using mirror = await sidecar.start()

@@ -57,6 +57,11 @@ export async function findOmittedItemGaps(
   return length === 0 ? gaps : [...gaps, { kind: 'gap', reason }]
 }
 
+/** The item that the reason of a gap from `findOmittedItemGaps` names. Undefined for other reasons. */
+export function findOmittedItemName(reason: string): string | undefined {
+  return /^the export omits (.+?), but this mirror /.exec(reason)?.[1]
+}
+
 async function checkVersion(
   { name, digest, tarDigest, seenAt = 0 }: OmittedItem,
   { digests, available }: Contents,
