@@ -6,7 +6,7 @@ import { describeWaysToSucceed, formatWarmCoverage } from '../job/coverage-text.
 import { groupByCause } from '../job/failure-cause.ts'
 
 const COLUMNS: readonly TextTableColumn<WarmDryRunItem>[] = [
-  { title: 'OUTCOME', cell: ({ outcome }) => (outcome === 'held' ? 'cached' : outcome) },
+  { title: 'OUTCOME', cell: formatOutcome },
   { title: 'SIZE', align: 'right', cell: ({ size }) => (size === undefined ? '?' : prettyBytes(size)) },
   { title: 'ITEM', cell: ({ item }) => item },
   { title: 'REASON', cell: ({ reason }) => reason ?? '' },
@@ -21,6 +21,12 @@ export function formatWarmPlan(plan: WarmDryRunResponse, failure: WarmFailureKin
     ...formatWarmCoverage(plan.coverage),
     ...describeWaysToSucceed(failure, plan.coverage),
   ]
+}
+
+/** A job fetches a hidden item too, but clients cannot install it. */
+function formatOutcome({ outcome, isHidden }: WarmDryRunItem): string {
+  const label = outcome === 'held' ? 'cached' : outcome
+  return isHidden ? `${label} (hidden)` : label
 }
 
 function shortenRepeatedReasons(items: readonly WarmDryRunItem[]): WarmDryRunItem[] {

@@ -124,8 +124,22 @@ describe('terramirror policy', () => {
 
 test('warm fetches a provider that the global policy hides, and reports that it is hidden', async () => {
   await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: SHARED_REGISTRY_HOST })
-  expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(/fetch .* it is hidden by policy.providers/)
+  expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(
+    /^fetch \(hidden\) .* it is hidden by policy.providers/m,
+  )
   expect(await run('warm', 'blue/widget')).toMatch(/1.1.0 linux_amd64: fetched: it is hidden by policy.providers/)
+})
+
+test('a dry run labels an item as hidden only if the policy is enforced', async () => {
+  const plan = async (enforce: boolean) => {
+    await mirror.reload({
+      policy: { enforce, versions: { '*/blue/*': '!= 1.1.0' } },
+      defaultOrigin: SHARED_REGISTRY_HOST,
+    })
+    return await run('warm', 'blue/widget@1.1.0', '--dry-run')
+  }
+  expect(await plan(true)).toMatch(/^\w+ \(hidden\) .* it is hidden by policy.versions/m)
+  expect(await plan(false)).toMatch(/^\w+ +[\d?].* it would be hidden by policy.versions/m)
 })
 
 test.each([

@@ -36,6 +36,8 @@ export interface HiddenItemReason {
   readonly reason: string
   /** Set if the cause is an error, and not a rule. */
   readonly code?: string
+  /** True if a policy hides it now, and does not only report it. */
+  readonly isHidden?: boolean
 }
 
 /** Reports what policies hide, and why. Only `findHiddenReason` and `reviewPublished` may query an origin. */
@@ -153,8 +155,10 @@ export class PolicyExplainer {
     const context = queriesOrigin ? createInternalRequestContext() : undefined
     const dateProblem = context && (await this.#findDateProblem(name, context))
     const filter = this.#filterOf(undefined)
-    const [violation] = filter === undefined ? [] : await findViolations(filter, name, context)
-    return violation ? { reason: `it ${describeViolationEffect(violation)}` } : dateProblem
+    const violations = filter === undefined ? [] : await findViolations(filter, name, context)
+    const violation = violations.find(({ enforced }) => enforced) ?? violations[0]
+    if (violation === undefined) return dateProblem
+    return { reason: `it ${describeViolationEffect(violation)}`, isHidden: violation.enforced }
   }
 
   async #findDateProblem(name: string, context: RequestContext): Promise<HiddenItemReason | undefined> {
