@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
+import { nextPoll } from '../../../base/concurrency/next-poll.ts'
 import { hasErrorCode, isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import {
@@ -29,10 +30,13 @@ export interface ReplacedArchiveParts {
   readonly records: RecordStore
   readonly shutdown: AbortSignal
   readonly log: Log
+  /** The pause before `resume` repeats what has failed, in milliseconds. Default 300,000. */
+  readonly retryMs?: number
 }
 
 /** Has a record for each version whose pinned archives an accepted change may have removed. */
 const UNFINISHED = 'accepted-changes'
+const RETRY_MS = 5 * 60_000
 const UnfinishedChange = z.object({ address: z.string(), version: z.string(), platforms: z.array(z.string()) })
 
 /** Fetches the archives that `refresh --accept` replaces. For pinned ones, the next start finishes that if needed. */
@@ -55,15 +59,19 @@ export class ReplacedArchiveFetcher {
     return () => this.#finish(key, cached)
   }
 
-  /** Finishes the changes of earlier processes. The next start repeats those that fail. Never rejects. */
+  /** Finishes the changes of earlier processes. Repeats those that fail until the mirror stops. Never rejects. */
   async resume(): Promise<void> {
-    const { records, shutdown, log } = this.#parts
+    const { records, shutdown, log, retryMs = RETRY_MS } = this.#parts
     const report = (err: unknown): [] => {
       if (!shutdown.aborted) log.error({ err }, 'could not fetch the pinned archives of an accepted change')
       return []
     }
-    for (const name of await records.children([UNFINISHED]).catch(report))
-      if (!shutdown.aborted) await this.#resumeOne([UNFINISHED, name]).catch(report)
+    // Listed only once, because later records belong to changes that this process is making.
+    const unfinished = new Set(await records.children([UNFINISHED]).catch(report))
+    do {
+      for (const name of unfinished)
+        if (!shutdown.aborted) await this.#resumeOne([UNFINISHED, name]).then(() => unfinished.delete(name), report)
+    } while (unfinished.size > 0 && (await nextPoll(shutdown, retryMs)))
   }
 
   async #resumeOne(key: RecordKey): Promise<void> {
