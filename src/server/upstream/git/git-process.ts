@@ -1,6 +1,7 @@
 import { text } from 'node:stream/consumers'
 import { awaitUnlessAborted } from '../../../base/concurrency/await-unless-aborted.ts'
 import { ResourceBudget } from '../../../base/concurrency/resource-budget.ts'
+import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
 import { rejectedModuleSourceError } from '../../../terraform/protocol/module-source.ts'
 import { cannotRunGitError, GitProcessLauncher } from './launcher/launcher.ts'
@@ -14,8 +15,10 @@ const launcher = new GitProcessLauncher({ idleMs: 60_000, replyMs: 30_000 })
 /** The limit for all git processes. Callers have lower limits, so that one kind of work cannot use it up. */
 const commands = new ResourceBudget({ name: 'git commands', total: 128, maxWaitMs: 60_000 })
 const VERSION_CHECK_TIMEOUT_MS = 30_000
-/** Keyed by `PATH`, which selects the git binary. Failures are not cached, so installing git needs no restart. */
-const versionChecks = new Map<string | undefined, Promise<void>>()
+/** Keyed by `PATH`, which selects the git binary. A check ends when no caller waits, or it would delay a shutdown. */
+const versionChecks = new SingleFlight<void>()
+/** Failures are not cached, so installing git needs no restart. */
+const checkedPaths = new Set<string | undefined>()
 
 type GitOptions = GitCwdAndEnv & { readonly signal: AbortSignal }
 
@@ -45,23 +48,19 @@ export interface GitProcess extends AsyncDisposable {
 export async function startGitProcess(args: readonly string[], options: GitOptions): Promise<GitProcess> {
   const { env, signal } = options
   signal.throwIfAborted()
-  if (!versionChecks.has(env.PATH)) {
-    const check = checkVersion(env.PATH)
-    versionChecks.set(env.PATH, check)
-    check.catch(() => versionChecks.delete(env.PATH))
+  if (!checkedPaths.has(env.PATH)) {
+    const { done } = versionChecks.run(String(env.PATH), (_, abandoned) => checkVersion(env.PATH, abandoned), signal)
+    await awaitUnlessAborted(done, signal)
+    checkedPaths.add(env.PATH)
   }
-  await awaitUnlessAborted(Promise.resolve(versionChecks.get(env.PATH)), signal)
   return await launch(args, options)
 }
 
 /** An old git would silently run without its sandbox. */
-async function checkVersion(PATH: string | undefined): Promise<void> {
+async function checkVersion(PATH: string | undefined, abandoned: AbortSignal): Promise<void> {
   const env = PATH === undefined ? {} : { PATH }
-  await using git = await launch(['--version'], {
-    cwd: '/',
-    env,
-    signal: AbortSignal.timeout(VERSION_CHECK_TIMEOUT_MS),
-  })
+  const signal = AbortSignal.any([abandoned, AbortSignal.timeout(VERSION_CHECK_TIMEOUT_MS)])
+  await using git = await launch(['--version'], { cwd: '/', env, signal })
   git.end()
   const [output] = await Promise.all([text(git.output), git.exit])
   const problem = findGitVersionProblem(output)

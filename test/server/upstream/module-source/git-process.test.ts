@@ -1,10 +1,13 @@
+import { readFile, writeFile } from 'node:fs/promises'
 import { getPriority } from 'node:os'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { runGit } from '../../../../src/server/upstream/git/git-command.ts'
 import { startGitProcess } from '../../../../src/server/upstream/git/git-process.ts'
 import { isProcessRunning } from '../../../fixtures/processes.ts'
 import { hasPrograms } from '../../../prerequisites.ts'
+import { createTempDirectory } from '../../store/temp-directory.ts'
 import { gitArgsForShellScript, HANGING_GIT_ARGS, NO_REPOSITORY_GIT_CONTEXT, readGitProcessIds } from './git-script.ts'
 
 const OPTIONS = { ...NO_REPOSITORY_GIT_CONTEXT, signal: new AbortController().signal }
@@ -62,6 +65,26 @@ describe.runIf(hasPrograms('git'))('a git subprocess', () => {
     const running = runGit(HANGING_GIT_ARGS, { ...NO_REPOSITORY_GIT_CONTEXT, signal: controller.signal })
     controller.abort(new Error('stop'))
     await expect(running).rejects.toThrow('stop')
+  })
+
+  test('leaves no hanging version check behind once its last caller has given up', async () => {
+    await using directory = await createTempDirectory()
+    const pidFile = join(directory.path, 'pid')
+    await writeFile(join(directory.path, 'git'), `#!/bin/sh\necho $$ > ${pidFile}\nexec sleep 600\n`, { mode: 0o755 })
+    const env = { PATH: `${directory.path}:${OPTIONS.env.PATH}` }
+    const callers = [new AbortController(), new AbortController()].map((controller) => ({
+      controller,
+      running: runGit(['status'], { ...OPTIONS, env, signal: controller.signal }),
+    }))
+    await expect.poll(() => readFile(pidFile, 'utf8')).toMatch(/\n/)
+    const pid = Number(await readFile(pidFile, 'utf8'))
+    for (const [index, { controller, running }] of callers.entries()) {
+      expect(isProcessRunning(pid)).toBe(true)
+      controller.abort(new Error(`stop ${index}`))
+      await expect(running).rejects.toThrow(`stop ${index}`)
+    }
+    // The check has a time limit of its own, which is 30 seconds.
+    await expect.poll(() => isProcessRunning(pid), { timeout: 15_000 }).toBe(false)
   })
 
   test('is no longer running once it has been disposed of', async () => {
