@@ -194,6 +194,41 @@ tests:
         eval_time: 90m
         exp_samples: [{ labels: '{host="hourly"}', value: 1 }]
 
+  - name: an origin that keeps failing fires, even if requests are rare, but not one failed request or a short outage
+    interval: 1m
+    input_series:
+      - { series: 'terramirror_origin_failing{instance="m", origin="hourly"}', values: "1x90" }
+      - {
+          series: 'terramirror_origin_last_error_timestamp_seconds{instance="m", origin="hourly"}',
+          values: "0x59 3600x30",
+        }
+      - { series: 'terramirror_origin_failing{instance="m", origin="once"}', values: "1x90" }
+      - { series: 'terramirror_origin_last_error_timestamp_seconds{instance="m", origin="once"}', values: "0x90" }
+      - { series: 'terramirror_origin_failing{instance="m", origin="short"}', values: "1x90" }
+      - {
+          series: 'terramirror_origin_last_error_timestamp_seconds{instance="m", origin="short"}',
+          values: "0+60x14 840x75",
+        }
+    promql_expr_test:
+      - expr: 'count by (origin) (max_over_time(ALERTS{alertname="TerramirrorOriginFailing", alertstate="firing"}[90m]))'
+        eval_time: 90m
+        exp_samples: [{ labels: '{origin="hourly"}', value: 1 }]
+
+  - name: a full disk or quota fires without any limit, a limit fires only once, and both clear
+    interval: 1m
+    input_series:
+      - { series: 'terramirror_space_refusals_total{instance="quota"}', values: "0x40" }
+      - { series: 'terramirror_requests_total{instance="quota", route="a", status="507"}', values: "1+1x9 10x30" }
+      - { series: 'terramirror_space_refusals_total{instance="limit"}', values: "1+1x9 10x30" }
+      - { series: 'terramirror_requests_total{instance="limit", route="a", status="507"}', values: "1+1x9 10x30" }
+    promql_expr_test:
+      - expr: 'count by (instance) (ALERTS{alertname="TerramirrorStorageFull", alertstate="firing"})'
+        eval_time: 5m
+        exp_samples:
+          - { labels: '{instance="quota"}', value: 1 }
+          - { labels: '{instance="limit"}', value: 1 }
+      - { expr: 'count(ALERTS{alertname="TerramirrorStorageFull"})', eval_time: 30m, exp_samples: [] }
+
   - name: a failed warm and a cache that is full of pins fire, unless they end soon
     interval: 1m
     input_series:

@@ -33,17 +33,19 @@ groups:
           description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} have returned 5xx for 15 minutes."
           runbook: docs/monitoring.md#terramirrorservererrors
 
-      # An origin counts as failing until its next response, so the alert ends half an hour after the last failure.
+      # This alert and the next two: no success for 30 minutes, and a failure in the last 15. With `for`, either one
+      # failed request would fire them, or rare requests never would.
       - alert: TerramirrorOriginFailing
-        expr: terramirror_origin_failing == 1 and time() - terramirror_origin_last_error_timestamp_seconds < 1800
-        for: 15m
+        expr: |
+          min_over_time(terramirror_origin_failing[30m]) == 1
+            and terramirror_origin_failing offset 30m == 1
+            and time() - terramirror_origin_last_error_timestamp_seconds < 900
         labels: { severity: warning }
         annotations:
           summary: An origin is failing
-          description: "A request from {{ $labels.instance }} to {{ $labels.origin }} failed, and none has succeeded for 15 minutes. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
+          description: "Requests from {{ $labels.instance }} to {{ $labels.origin }} have been failing for 30 minutes. Clients may get only cached items from this origin. Run terramirror origins to see what fails."
           runbook: docs/monitoring.md#terramirrororiginfailing
 
-      # No success for 30 minutes, and a failure in the last 15. With `for`, rare downloads would never fire it.
       - alert: TerramirrorDownloadHostFailing
         expr: |
           min_over_time(terramirror_download_host_failing[30m]) == 1
@@ -84,12 +86,15 @@ groups:
           description: "Only {{ $value | humanizePercentage }} of the file system with the data directory is free on {{ $labels.instance }}."
           runbook: docs/monitoring.md#terramirrordisknearlyfull
 
+      # Only status 507 shows a full disk or quota, and only the first counter includes the downloads of jobs.
       - alert: TerramirrorStorageFull
-        expr: increase(terramirror_space_refusals_total[15m]) > 0
+        expr: |
+          increase(terramirror_space_refusals_total[15m]) > 0
+            or sum without (route, status, outcome) (increase(terramirror_requests_total{status="507"}[15m])) > 0
         labels: { severity: critical }
         annotations:
           summary: Terramirror has no space for new downloads
-          description: "{{ $labels.instance }} rejected downloads to stay within archives.maxSize or archives.minFree."
+          description: "{{ $labels.instance }} rejected downloads, because its disk or quota is full, or to stay within archives.maxSize or archives.minFree."
           runbook: docs/monitoring.md#terramirrorstoragefull
 
       - alert: TerramirrorCacheFullOfPins
