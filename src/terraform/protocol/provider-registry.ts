@@ -76,6 +76,10 @@ export function claimsMirrorSignature(metadata: JsonObject): boolean {
   return metadata.signed_by_mirror === true
 }
 
+export function omitMirrorSignatureClaim({ signed_by_mirror: _claim, ...metadata }: JsonObject): JsonObject {
+  return metadata
+}
+
 export function isNonBlankString(value: JsonValue | undefined): boolean {
   return typeof value === 'string' && value.trim() !== ''
 }

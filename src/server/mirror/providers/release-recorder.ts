@@ -11,7 +11,7 @@ import type { DownloadAndVerificationObserver } from '../../cache/observer.ts'
 import type { BlobHoldTracker } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { AllowedUpstreamSources } from '../upstreams.ts'
-import { findPublisherKey } from './parent-signature.ts'
+import { findPublisherKey, keepOnlyParentClaims } from './parent-signature.ts'
 import type { ProviderStore } from './provider-store.ts'
 import {
   buildReleaseRecord,
@@ -98,10 +98,11 @@ export class ReleaseRecorder {
   async accept(
     address: ProviderAddress,
     listed: ListedProviderVersion,
-    offered: AuthenticatedRelease,
+    authenticated: AuthenticatedRelease,
     replacing: ReplaceOptions = { replace: false },
   ): Promise<ReleaseRecordingResult> {
     const id = { address, version: listed.version }
+    const offered = keepOnlyParentClaims(authenticated, this.#hasParent(address))
     reportVerification(formatReleaseId(id), offered, this.#parts)
     using version = await this.#parts.providerStore.lock(id)
     const { cached } = version
@@ -178,21 +179,24 @@ export class ReleaseRecorder {
     locked: ProviderVersionWriteLock,
     { release, verificationFiles }: ReleaseWithVerificationFiles,
   ): Promise<void> {
-    const { providerStore, sources, holds, blobs } = this.#parts
+    const { providerStore, holds, blobs } = this.#parts
     const { address } = locked.id
     await using held = new AsyncDisposableStack()
     for (const [digest, bytes] of verificationFiles) {
       held.use(await holds.hold(digest, 'recording'))
       await blobs.put(bytes)
     }
-    const hasParent = sources.parentOf?.(address.hostname) !== undefined
-    const key = findPublisherKey(release, hasParent)
+    const key = findPublisherKey(release, this.#hasParent(address))
     if (key !== undefined && (await providerStore.findTrust(address)) === undefined) {
       const { keyId, fingerprint } = key
       const { version, recordedAt: signedSince } = release
       await providerStore.saveTrust(address, { format: 1, signedSince, version, keyId, fingerprint })
     }
     await locked.saveRelease(release)
+  }
+
+  #hasParent({ hostname }: ProviderAddress): boolean {
+    return this.#parts.sources.parentOf?.(hostname) !== undefined
   }
 
   async #hasAll(verificationFiles: VerificationFiles): Promise<boolean> {

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { mkdir, writeFile } from 'node:fs/promises'
+import { glob, mkdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, expect, test } from 'vitest'
@@ -90,6 +90,22 @@ test.each([
   await install(newParent, type, '2.0.0')
   await using moved = await startSidecar(newParent, 'whenListed', { dataDir: sidecar.dataDir })
   expect(await getErrorCode(moved, type, '2.0.0')).toBe('SIGNATURE_REQUIRED')
+})
+
+test("a mirror that loses its trust record and becomes a sidecar still knows that an origin's marked signature was the publisher's", async () => {
+  await publish('converted', '1.0.0', { document: (document) => ({ ...document, signed_by_mirror: true }) })
+  await publish('converted', '2.0.0', { key: null })
+  await using mirror = await startParent('whenListed')
+  await install(mirror, 'converted', '1.0.0')
+  await mirror.stop()
+  const trustRecords = await Array.fromAsync(glob(join(mirror.dataDir, '**/converted/trust.json')))
+  expect(trustRecords).toHaveLength(1)
+  for (const path of trustRecords) await rm(path)
+
+  await using parent = await startParent('whenListed')
+  await install(parent, 'converted', '2.0.0')
+  await using sidecar = await startSidecar(parent, 'whenListed', { dataDir: mirror.dataDir })
+  expect(await getErrorCode(sidecar, 'converted', '2.0.0')).toBe('SIGNATURE_REQUIRED')
 })
 
 test('with addIfMissing, a sidecar installs the lock-file version of a provider that it has seen signed', async () => {
