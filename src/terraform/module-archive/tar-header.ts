@@ -34,6 +34,7 @@ export const TAR_TYPES = {
   longName: 'L',
   longLinkTarget: 'K',
   oldSparseFile: 'S',
+  volumeLabel: 'V',
 } as const
 
 /** Clients ignore the size that such an entry states. */

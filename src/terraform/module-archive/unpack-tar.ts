@@ -31,7 +31,7 @@ interface OpenedEntry extends ModuleTarHeader {
 const READ_BYTES = 256 * 1024
 /** What a tar may have besides its files and their headers. Real tars have at most a few megabytes of padding. */
 const MAX_OTHER_BYTES = 32_000_000
-/** Clients unpack pipes and devices as empty files. */
+/** Clients unpack pipes, devices and volume labels as empty files. */
 const FILE_TYPES = new Set<string>([
   TAR_TYPES.file,
   TAR_TYPES.v7File,
@@ -39,6 +39,7 @@ const FILE_TYPES = new Set<string>([
   TAR_TYPES.pipe,
   TAR_TYPES.characterDevice,
   TAR_TYPES.blockDevice,
+  TAR_TYPES.volumeLabel,
 ])
 
 /**

@@ -114,6 +114,11 @@ describe('unpackModuleArchive', () => {
     expect(await unpack(linked.run('tar', '-c', 'pipe'))).toEqual({ pipe: '' })
   })
 
+  it('unpacks a volume label as an empty file, as clients do', async () => {
+    const files = await unpack(source.run('tar', '-c', '--format=gnu', '--label=release', 'main.tf'))
+    expect(files).toEqual({ release: '', 'main.tf': FILES['main.tf'] })
+  })
+
   withArchivers.each(['-z', '-j', '-J'])(
     'rejects a damaged or truncated archive (%s) with a clear error',
     async (compression) => {

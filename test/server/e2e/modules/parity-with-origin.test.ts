@@ -243,6 +243,7 @@ resource "terraform_data" "image" {
         lfs: `git::${origin.url()}git/acme/lfs.git?ref=v1`,
         attributes: `git::${origin.url()}git/acme/attributes.git?ref=v1`,
         sparse: serve('sparse.tgz', gzipSync(sparse)),
+        labeled: serve('labeled.tgz', directory.run('tar', '-cz', '--format=gnu', '--label=release', 'main.tf')),
         v7: serve('v7.tgz', gzipSync(v7)),
         joined: serve('joined.tgz', gzipSync(Buffer.concat([v7, directory.run('tar', '-c', 'late')]))),
       }
