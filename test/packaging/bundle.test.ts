@@ -103,7 +103,7 @@ describe('the bundled program', () => {
   })
 
   test('has the libraries that HCL functions load on first use', async () => {
-    const script = "require('./yaml-parser.js').parseYaml('a: 1').a + require('./regex-engine.js').RE2JS.quote('.')"
+    const script = "require('./yaml-parser.js').parseYaml('1').data + require('./regex-engine.js').RE2JS.quote('.')"
     expect((await run(process.execPath, ['-p', script], { cwd: dirname(main) })).stdout).toBe('1\\.\n')
   })
 

@@ -24,6 +24,8 @@ const MIN_CHARACTERS_PER_VALUE = 2
 const YAML_REMEDY =
   'Correct the YAML. If init accepts it, rewrite what a YAML linter rejects, or skip the root with --exclude.'
 
+const VALUES_WITH_MERGED_LIST = new WeakSet<object>()
+
 /** Creates an error each time: the stack trace of a stored one would keep the first unit in memory. */
 type DecodedValue = () => HclValue
 
@@ -57,6 +59,19 @@ export function createHclDecodeFunctions(cache?: ParsedTextCache) {
   }
 }
 
+/**
+ * Call this for a result of `yamldecode` inside `try` or `can`. Elsewhere, a client that rejects the text fails, and
+ * needs no source at all.
+ * @throws HclNotConstantError
+ */
+export function assertAllClientsDecodeYaml(value: HclValue): void {
+  if (!VALUES_WITH_MERGED_LIST.has(value as object)) return
+  throw new HclNotConstantError(
+    'try() or can() depends on YAML with a list after <<, which only newer clients accept',
+    'In the YAML, write one << for each map, or call yamldecode() outside of try() and can().',
+  )
+}
+
 /** Each root pays once for a text, also if another has decoded it, so that results do not depend on their order. */
 function decodeOnce(format: TextFormat, text: string, cache: ParsedTextCache | undefined): HclValue {
   const known = cache?.get<DecodedText>(format.name, text)?.value
@@ -86,8 +101,11 @@ function decodeAndStore(format: TextFormat, text: string, cache: ParsedTextCache
 function decodeYaml(text: string, onCopy: (size: number) => void): DecodedValue {
   const { parseYaml, InvalidYamlError, YamlTooDeepError } = yamlParser()
   try {
-    const data = parseYaml(text, onCopy)
-    return data === undefined ? rejectAsClientsDo('the YAML text has no document, or several') : convert(data)
+    const parsed = parseYaml(text, onCopy)
+    if (parsed === undefined) return rejectAsClientsDo('the YAML text has no document, or several')
+    const read = convert(parsed.data)
+    if (parsed.mergesList) VALUES_WITH_MERGED_LIST.add(read() as object)
+    return read
   } catch (error) {
     if (error instanceof YamlTooDeepError) return rejectYaml(error.message)
     if (error instanceof InvalidYamlError) return rejectYaml('yamldecode() cannot parse its text')

@@ -1,3 +1,4 @@
+import { assertAllClientsDecodeYaml } from './decode-functions.ts'
 import { spendHclEvaluationSteps, withHclEvaluationBudget } from './evaluation-budget.ts'
 import {
   asHclPrimitive,
@@ -205,7 +206,10 @@ function evaluateCall(
   const spread = spreads ? asHclList(values.pop()).map((value) => withHclEvaluationBudget(() => value)) : []
   const all = [...values, ...spread]
   for (const value of all) chargeLongTextsIn(value)
-  return apply(...all)
+  const result = apply(...all)
+  const hasFallback = scope.writtenMembers !== undefined
+  if (name === 'yamldecode' && hasFallback) assertAllClientsDecodeYaml(result)
+  return result
 }
 
 /** A collection costs steps only by its size, but a function may compare or copy each element or key. */

@@ -2,8 +2,16 @@ import { CST, type Parser } from 'yaml'
 
 /** After these, a key may begin on the same line. */
 const BEFORE_KEY = ['seq-item-ind', 'explicit-key-ind']
+/** Clients reject most control characters. They take a lone CR, NEL, LS and PS for line breaks, unlike the library. */
+const UNSUPPORTED_CHARACTER = /[^\P{Cc}\t\r\n]|\r(?!\n)|[\u2028\u2029\ufffe\uffff]/u
+/** An escaped slash, or half of a surrogate pair. */
+const UNSUPPORTED_ESCAPE = /\\(?:\/|(?:u|U0000)[dD][89a-fA-F])/
 
-/** Follows the tokens of a text, and finds those that the standard allows, but clients do not. */
+export function hasUnsupportedCharacter(text: string): boolean {
+  return UNSUPPORTED_CHARACTER.test(text)
+}
+
+/** Follows the tokens of a text, and finds those that the standard allows, but clients reject or read differently. */
 export class YamlTokenChecker {
   readonly #parser: Parser
   /** The type of the last token other than white space. */
@@ -13,6 +21,8 @@ export class YamlTokenChecker {
   /** The header of the block scalar whose text comes next. */
   #header: string | undefined
   #flowDepth = 0
+  /** True directly after the colon of an unquoted key. */
+  #followsPlainKey = false
 
   constructor(parser: Parser) {
     this.#parser = parser
@@ -22,6 +32,9 @@ export class YamlTokenChecker {
   accepts(source: string): boolean {
     if (this.#previous === 'scalar') return this.#acceptsScalar(source)
     const type = CST.tokenType(source)
+    // In `[a:, b]` and `{a:[b]}`, clients take the colon for a part of the text.
+    if (this.#followsPlainKey && type !== 'space' && type !== 'newline') return false
+    this.#followsPlainKey = type === 'map-value-ind' && this.#previous === 'plain'
     if (type === 'space') return this.#acceptsSpace(source)
     if (type === 'doc-mode' || type === 'byte-order-mark') return true
     this.#column = type === 'newline' ? 0 : undefined
@@ -29,7 +42,7 @@ export class YamlTokenChecker {
     if (type === 'block-scalar-header') this.#header = source
     if (type === 'flow-map-start' || type === 'flow-seq-start') this.#flowDepth += 1
     if (type === 'flow-map-end' || type === 'flow-seq-end') this.#flowDepth -= 1
-    return true
+    return isSpelledAsInClients(type, source)
   }
 
   #acceptsScalar(source: string): boolean {
@@ -53,4 +66,11 @@ export class YamlTokenChecker {
     const block = this.#parser.stack.findLast(({ type }) => type === 'block-map' || type === 'block-seq')
     return block === undefined || !('indent' in block) || column + tab > block.indent
   }
+}
+
+function isSpelledAsInClients(type: CST.TokenType | null, source: string): boolean {
+  if (type === 'anchor' || type === 'alias') return /^.[\w-]+$/.test(source)
+  if (type === 'directive-line') return /^%(?:YAML[ \t]+1\.1$|TAG[ \t])/.test(source)
+  if (type === 'double-quoted-scalar') return !UNSUPPORTED_ESCAPE.test(source.replaceAll('\\\\', ''))
+  return true
 }

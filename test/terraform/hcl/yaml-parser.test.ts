@@ -41,6 +41,31 @@ const TEXTS: readonly (readonly [string, string, unknown])[] = [
   ['tabs after a key, a value and enough spaces', 'a:\tb\t\n \t\nc: |\n  d\n  \te\n', { a: 'b', c: 'd\n\te\n' }],
   ['? and : where clients allow them', 'a: b?c\nd: :e\nf: ["?", g:h]', { a: 'b?c', d: ':e', f: ['?', 'g:h'] }],
   ['standard tags', '!!map { a: !!seq [!!str b, !!int 2] }', { a: ['b', 2] }],
+  ['an escaped single quote', String.raw`["b\'", "c\\'", "d\\/"]`, ["b'", "c\\'", 'd\\/']],
+  ['a lone dash in brackets', '- [-, a, -]\n- {-}\n-', [['-', 'a', '-'], { '-': null }, null]],
+  ['a colon before a space or after quotes', '[{a: , b: 1}, {"c":[1]}]', [{ a: null, b: 1 }, { c: [1] }]],
+  ['a key << with a tag', '{ !!str <<: { a: 1 }, "<<": { b: 2 } }', { '<<': { a: 1 }, b: 2 }],
+  ['numbers', '[0x1F, 0o17, 1e3, .5, 1_0, !!float 1, !!int "02"]', [31, 15, 1000, 0.5, '1_0', 1, '02']],
+  ['binary data', 'a: !!binary |\n  YW\n  I=\n', { a: 'YW\nI=\n' }],
+  [
+    'dates',
+    '[2024-1-5, 2024-01-05 1:02:03.5, 2024-01-05t01:02:03+05:30, 2024-01-05T01:02:03-00:00]',
+    ['2024-01-05T00:00:00Z', '2024-01-05T01:02:03Z', '2024-01-05T01:02:03+05:30', '2024-01-05T01:02:03Z'],
+  ],
+  [
+    'texts that only look like dates',
+    '["2024-01-05", 2024-02-30, 2024-01-05T01:02:03, 2024-01-05-rc1]',
+    ['2024-01-05', '2024-02-30', '2024-01-05T01:02:03', '2024-01-05-rc1'],
+  ],
+  ['empty block scalars', 'a: |\nb: >-\n\nc: |+\n\nd: |+\n ', { a: null, b: null, c: '\n', d: null }],
+  ['block scalars with one word', '- |-\n  1.10\n- >-\n  yes\n- |\n  1.10\n', ['1.1', 'true', '1.10\n']],
+  ['a block scalar that ends the file', 'a: |\n  b\n  c', { a: 'b\nc' }],
+  ['a folded scalar that ends the file', 'a: >+\n  b\n  c', { a: 'b c' }],
+  ['a block scalar before a last line of indentation', 'a: |+\n  b\n  ', { a: 'b\n' }],
+  ['a block scalar that ends with spaces', 'a: |\n  b\n    ', { a: 'b\n  ' }],
+  ['a last line of spaces after a stated indentation', 'a: |2\n    b\n    \nc: 1', { a: '  b\n  \n', c: 1 }],
+  ['anchors on the line before a map', 'a: &b\n  c: 1\nd:\n  &e\n  <<: *b', { a: { c: 1 }, d: { c: 1 } }],
+  ['a second document with only an anchor', 'a: 1\n...\n&b', REJECTED],
   ['an empty document', '---\n', null],
   ['an empty text', '', REJECTED],
   ['only comments', '# nothing\n', REJECTED],
@@ -51,8 +76,26 @@ const TEXTS: readonly (readonly [string, string, unknown])[] = [
 
 /** Texts that the mirror cannot parse, and their values in clients. */
 const UNPARSED: typeof TEXTS = [
-  ['an escaped single quote', 'a: "b\\\'"', { a: "b'" }],
-  ['a lone dash in brackets', 'a: [-]', { a: ['-'] }],
+  ['a colon before a comma', '[a:, b]', ['a:', 'b']],
+  ['a colon before a bracket', '{a:[b]}', REJECTED],
+  ['a block scalar with only spaces', 'a: |1\n   \n', { a: '  \n' }],
+  ['a line separator', 'a: 1 # b\u2028c: 2', { a: 1, c: 2 }],
+  ['a control character', 'a: 1 # \x1b', REJECTED],
+  ['invalid binary data', 'a: !!binary YQ=', REJECTED],
+  ['a number that does not fit its tag', 'a: !!int 1.2.3', REJECTED],
+  ['a date that does not fit its tag', 'a: !!timestamp 2024-02-30', REJECTED],
+  ['NaN', 'a: .nan', REJECTED],
+  ['a hexadecimal number of over 64 bits', 'a: 0x10000000000000000', REJECTED],
+  ['an escaped slash', String.raw`a: "\/"`, REJECTED],
+  ['an escaped surrogate pair', String.raw`a: "\ud83d\ude00"`, REJECTED],
+  ['a dot in the name of an anchor', 'a: &b.c 1', REJECTED],
+  ['an alias as a key', 'a: &b c\n*b : 1', REJECTED],
+  ['an alias of a key', '&a b: *a', REJECTED],
+  ['an alias inside an anchor that is defined again', '[&a 1, &a [*a]]', REJECTED],
+  ['a directive for YAML 1.2', '%YAML 1.2\n---\na: 1', REJECTED],
+  ['a block scalar without indentation', '|\na', REJECTED],
+  ['an end before any document', '...\n', REJECTED],
+  ['text after a key without a colon', '? "a" b', REJECTED],
   ['an open bracket', 'a: [1,\nb: 2', REJECTED],
   ['an open quote', 'a: "b\nc: 2', REJECTED],
   ['the end of a document in brackets', 'a: [1,\n---\n2]', REJECTED],
@@ -66,6 +109,7 @@ const UNPARSED: typeof TEXTS = [
   ['a tab at the start of a block of text', 'a: |\n  \tb', REJECTED],
   ['a tag that does not fit its value', 'a: !!int b', REJECTED],
   ['a line break before the colon of a key', '{ a\n: b }', REJECTED],
+  ['a line break after the tag of a key', '{ !!str\n a: b }', REJECTED],
   ['an unknown tag', 'a: !Ref b', REJECTED],
   ['an unknown tag on a list', 'a: !Join [b]', REJECTED],
   ['a list as a key', '{ [a]: b }', REJECTED],
@@ -126,8 +170,26 @@ describe('yamldecode', () => {
     },
   )
 
-  it('lets the last map of a merged list win, as go-cty-yaml 1.2 documents', async () => {
-    expect(listRemoteModuleCalls(await scanYaml('<<: [{ a: 1, b: 1 }, { a: 2 }]'))).toEqual(['{"a":2,"b":1}'])
+  describe('with a list after <<, which only go-cty-yaml 1.2 accepts', () => {
+    const DECODE = 'yamldecode("m: {<<: [{ a: 1, b: 1 }, { a: 2 }]}")'
+    const scanSource = (source: string) =>
+      scanRequirements({ 'main.tf': `locals {\n  all = ${DECODE}\n}\nmodule "m" {\n  source = ${source}\n}\n` })
+
+    it.each([`${DECODE}.m`, 'try(local.all.m, {})', `try({}.a, ${DECODE}.m)`])(
+      'lets the last map win in %s, where older clients fail',
+      async (value) => {
+        expect(listRemoteModuleCalls(await scanSource(`jsonencode(${value})`))).toEqual(['{"a":2,"b":1}'])
+      },
+    )
+
+    it.each([`try(${DECODE}.m.a, 3)`, `can(${DECODE})`, `try(try({}.a, ${DECODE}.m.a), 3)`])(
+      'reports %s as not covered, because older clients get another value',
+      async (value) => {
+        const needs = await scanSource(`"#{local.all.m.a}#{${value}}"`)
+        expect(needs.problems).toMatchObject([{ kind: 'unknown', remedy: expect.stringContaining('one << for each') }])
+        expect(listRemoteModuleCalls(needs)).toEqual([])
+      },
+    )
   })
 
   it.each([
