@@ -133,7 +133,7 @@ describe('references in the documentation', () => {
   })
 
   it('no page for users sends its reader to the internals', () => {
-    const forUsers = ['README.md', ...docs.filter((name) => !name.includes('/')).map((name) => `docs/${name}`)]
+    const forUsers = ['README.md', ...docs.filter((name) => /^[^/]+\.md$/.test(name)).map((name) => `docs/${name}`)]
     const linking = forUsers.filter((page) => readFileSync(join(ROOT, page), 'utf8').includes('internals/'))
     expect(linking).toEqual(['docs/README.md'])
   })
