@@ -40,6 +40,16 @@ const ONLY_A = { providers: { include: ['a.example/*/*'] }, modules: { include: 
 
 test.each([
   ['a ban for all callers', { policy: BAN }, ['a.example', 'b.example']],
+  [
+    'a ban of one kind and an include list',
+    { policy: { ...ONLY_A, modules: BAN.modules } },
+    ['a.example', 'b.example'],
+  ],
+  [
+    'a ban of one kind and a named policy',
+    { policy: { modules: BAN.modules }, policies: { own: ONLY_A }, auth: { anonymous: 'own' } },
+    ['a.example'],
+  ],
   ['a named policy', { policies: { own: BAN }, auth: { anonymous: 'own' } }, ['a.example']],
   ['an include list', { policy: ONLY_A }, ['a.example']],
 ])('a private registry that %s denies is listed only so that exec cannot bypass a ban', async (_, rules, listed) => {
