@@ -102,7 +102,7 @@ function reviewRegistryHosts(
     if (isServed(origins, host)) continue
     const isPublic = host === TERRAFORM || host === OPENTOFU
     const mayMeanOtherHost = isHostless || !(isPublic || addsOrigins)
-    const hint = isHostless ? '; a pattern without a host means that registry' : ''
+    const hint = isHostless ? '; a pattern without a host means that registry, and the host * means any' : ''
     const isUnsafe = mayMeanOtherHost && wouldRestrictAt('*', rules, setting, pattern)
     report(setting.slice(0, 1), explainUnknownHost(pattern, 'origins', hint), isUnsafe)
   }

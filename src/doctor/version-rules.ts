@@ -43,8 +43,8 @@ export async function diagnoseVersionRules(context: DoctorContext, signal: Abort
     .filter((pattern) => results.get(pattern) === 'missing')
     .map((pattern) =>
       report.warning(
-        `${pattern} in "versions" matches nothing, because no origin has such a ${detectItemKind(pattern)}`,
-        `Correct the pattern, unless its item is withdrawn or not published yet: ${VERSION_RULE_FORMS}.`,
+        `${pattern} in "versions" may match nothing: no origin has a ${detectItemKind(pattern)} with exactly that name`,
+        `Correct the pattern, unless its item is withdrawn, is not published yet, or has capitals in its name: ${VERSION_RULE_FORMS}.`,
       ),
     )
   const unknown = patterns.flatMap((pattern) => {
@@ -89,7 +89,8 @@ async function findAtOrigin(item: ItemAddress, lookup: Lookup): Promise<Presence
       : upstreams.modulesFor(hostname).versions(item.address, request))
     return versions.length > 0 ? 'found' : 'missing'
   } catch (error) {
-    return isNotFoundAtOriginError(error) ? 'missing' : { unknownBecause: getErrorMessage(error) }
+    if (isNotFoundAtOriginError(error)) return 'missing'
+    return { unknownBecause: signal.aborted ? 'the time for this check ran out' : getErrorMessage(error) }
   }
 }
 

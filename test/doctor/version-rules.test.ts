@@ -35,7 +35,7 @@ test.each([
   [`${IN_HOUSE}/team/secret`, 'provider'],
   ['*/acme/net/google', 'module'],
 ])('doctor warns that %s matches no %s', async (pattern, kind) => {
-  const text = `warning version rules: ${pattern} in "versions" matches nothing, because no origin has such a ${kind}`
+  const text = `warning version rules: ${pattern} in "versions" may match nothing: no origin has a ${kind}`
   expect(await examine(['*/acme/widget', pattern])).toEqual([expect.stringContaining(text)])
 })
 
