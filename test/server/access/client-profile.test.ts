@@ -50,6 +50,7 @@ test.each([
     { policy: { modules: BAN.modules }, policies: { own: ONLY_A }, auth: { anonymous: 'own' } },
     ['a.example'],
   ],
+  ['a ban of all modules anywhere', { policy: { ...ONLY_A, modules: { exclude: ['*/*/*/*'] } } }, ['a.example']],
   ['a named policy', { policies: { own: BAN }, auth: { anonymous: 'own' } }, ['a.example']],
   ['an include list', { policy: ONLY_A }, ['a.example']],
 ])('a private registry that %s denies is listed only so that exec cannot bypass a ban', async (_, rules, listed) => {
